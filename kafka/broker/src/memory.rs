@@ -144,8 +144,8 @@ impl Pool {
         more == 0 || self.used() + more <= self.max
     }
 
-    /// Like [`Pool::has_room`], with a reserve above the limit. It keeps admitted clients working while new ones are
-    /// rejected.
+    /// Whether `more` bytes fit within the hard limit, which is the limit of [`Pool::has_room`] plus a reserve. The
+    /// reserve keeps admitted clients working while new ones are rejected.
     pub(crate) fn has_reserve(&self, more: usize) -> bool {
         more == 0 || self.used() + more <= self.max + self.max / RESERVE_DIVISOR
     }

@@ -59,7 +59,8 @@ pub enum Alarm {
     /// A response does not match its request.
     #[error("{0} sent a response that does not match the request")]
     Malformed(Address),
-    /// The leader has the same node id as this node. Its responses therefore name no leader, and it cannot be followed.
+    /// A duplicate node id: the leader at this address has the same id as this node. Its responses therefore name no
+    /// leader, and it cannot be followed.
     #[error("the leader at {0} has this node's id")]
     Twin(Address),
     /// Two different nodes are reported as the leader of one epoch.

@@ -16,7 +16,8 @@ pub enum HeartbeatWait {
     None,
     /// The classic protocol: the client sends its next heartbeat on schedule, and other requests at once.
     Classic,
-    /// The consumer protocol too: the client sends everything but the next heartbeat at once, even a leave.
+    /// Both the classic and the consumer protocol: the client sends everything but the next heartbeat at once, even a
+    /// leave.
     Both,
 }
 

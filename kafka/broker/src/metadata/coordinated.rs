@@ -1,4 +1,4 @@
-//! What lives in an internal topic: each name belongs to one partition, and whoever leads that coordinates it.
+//! Coordinator lookup: each key maps to one partition of an internal topic, whose leader is the key's coordinator.
 
 use super::{MetadataImage, OFFSETS_TOPIC, PartitionImage, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::io::{PartitionKey, ShardId};
@@ -20,7 +20,7 @@ impl Coordinated {
     /// Every kind.
     pub const KINDS: &[Coordinated] = &[Coordinated::Groups, Coordinated::Transactions, Coordinated::ShareState];
 
-    /// Where its records are.
+    /// The internal topic that stores the coordinator's records.
     pub fn topic(self) -> &'static str {
         match self {
             Coordinated::Groups => OFFSETS_TOPIC,
@@ -34,15 +34,15 @@ impl Coordinated {
         image.topic(self.topic()).map_or(0, |topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
     }
 
-    /// The partition of a name.
-    pub fn home<'a>(self, image: &'a MetadataImage, name: &str) -> Option<&'a PartitionImage> {
+    /// The internal topic's partition for a coordinator key; `None` as long as the topic does not exist.
+    pub fn home<'a>(self, image: &'a MetadataImage, key: &str) -> Option<&'a PartitionImage> {
         let count = Some(self.partition_count(image)).filter(|count| *count > 0)?;
-        image.topic(self.topic())?.partition(hash::partition_of(name, count))
+        image.topic(self.topic())?.partition(hash::partition_of(key, count))
     }
 
-    /// The shard that coordinates a name, if this broker does; `None` as long as the topic does not exist.
-    pub(crate) fn shard(self, image: &MetadataImage, name: &str, shards: u16) -> Option<ShardId> {
-        self.home(image, name).map(|home| image.owner(home.topic_id, home.partition_id, shards))
+    /// The shard that coordinates a key, if this broker does; `None` as long as the topic does not exist.
+    pub(crate) fn shard(self, image: &MetadataImage, key: &str, shards: u16) -> Option<ShardId> {
+        self.home(image, key).map(|home| image.owner(home.topic_id, home.partition_id, shards))
     }
 }
 

@@ -33,6 +33,7 @@ pub(crate) fn name_in_primary(name: &str) -> &str {
 }
 
 impl TopicImage {
+    /// Whether this is a follower region's replica of its primary's `__transaction_state` or `__consumer_offsets`.
     pub(crate) fn is_shadow(&self) -> bool {
         is_shadow_name(&self.name) && self.overrides.contains_key(SOURCE)
     }

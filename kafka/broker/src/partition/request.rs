@@ -130,8 +130,9 @@ pub struct TxnMarkerParams {
     pub marker: Marker,
     /// `epoch` is above the transaction's epoch (KIP-890), so that a retried marker cannot end the next transaction.
     pub bumps_epoch: bool,
-    /// The coordinator epoch must be checked. A single-node cluster has no newer coordinator, whatever epochs another broker has
-    /// left in the log.
+    /// Enables coordinator epoch fencing: the marker is rejected if the partition has seen a higher coordinator epoch
+    /// for this producer. A single-node cluster turns it off for its own markers, because it has no newer coordinator,
+    /// whatever epochs another broker has left in the log.
     pub may_be_stale: bool,
 }
 

@@ -200,6 +200,7 @@ impl<S: Storage> Broker<S> {
             epoch: markers.epoch,
             marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
             bumps_epoch: markers.version >= EPOCH_BUMP_SINCE,
+            // Only a cluster with other brokers can have a newer coordinator, so only there is the epoch checked.
             may_be_stale: self.image.has_peers(),
         };
 
@@ -211,6 +212,8 @@ impl<S: Storage> Broker<S> {
                 (owner, slot, key, PartitionRequest::WriteTxnMarker(params, Some(markers.decided_ms)))
             });
             let (routed, request_id) = (routed.collect(), self.pending_requests.next_id());
+            // Each partition's result returns through `handle_partition_response` in `pending_requests.rs`, which
+            // passes it to the coordinator's `handle_marker_result`.
             self.coordinators.transactions.await_markers(request_id, local);
             self.send_to_owners(request_id, routed);
         }

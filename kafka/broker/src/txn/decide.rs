@@ -209,7 +209,8 @@ fn prepare(
         last_epoch: if bumps_epoch { txn.epoch } else { -1 },
         state: if is_commit { State::PrepareCommit } else { State::PrepareAbort },
         partitions: txn.partitions.clone(),
-        // Within one epoch, the time must rise with each commit, because it identifies the commit.
+        // This time becomes the commit markers' timestamp. A region failover identifies a commit by producer id, epoch
+        // and that timestamp (`region/cut/evidence.rs`), so two commits in one epoch need different times.
         updated_ms: if bumps_epoch {
             context.now_ms
         } else {

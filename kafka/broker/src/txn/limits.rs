@@ -9,8 +9,8 @@ pub(crate) const PARTITION_BYTES: usize = 256;
 /// Estimated bytes of each further copy of that entry, in a record that is being written.
 pub(crate) const PARTITION_COPY_BYTES: usize = 64;
 
-/// New ids must leave the memory limit divided by this free. Ids last for days, and must not starve the transactions of
-/// existing ids.
+/// A quarter of the memory limit is reserved for the partitions in transactions, and new ids cannot use it. Ids last
+/// for days, and must not starve the transactions of existing ids.
 pub(crate) const OPEN_MEMORY_DIVISOR: usize = 4;
 
 /// A record's key stores the id's length in 16 bits.

@@ -9,6 +9,10 @@
 //! 4. [`ending`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
 //!    appends the marker in `partition/produce/txn_markers.rs`, and responds once the high watermark has passed it.
 //! 5. When every partition has responded, the coordinator appends `CompleteCommit`, and the next transaction may begin.
+//!
+//! `serve/transactions.rs` connects the coordinator to the rest of the broker. The result of step 3 returns to the
+//! client's shard as `ShardMessage::TxnResult` (`serve/shard_message.rs`). In step 4, a local partition's result
+//! returns through `handle_partition_response` (`serve/pending_requests.rs`).
 
 pub(crate) mod coordinator;
 mod decide;

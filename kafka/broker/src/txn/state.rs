@@ -60,8 +60,8 @@ pub(crate) struct Transaction {
     pub(crate) timeout_ms: i32,
     pub(crate) state: State,
     pub(crate) partitions: BTreeSet<TopicPartition>,
-    /// Wall clock, milliseconds. Within an epoch it never decreases, and it increases with each commit, so it
-    /// identifies the commit.
+    /// Wall clock, milliseconds. Within an epoch it never decreases, and it increases with each commit, so that a
+    /// region failover can tell the commits of one epoch apart (`region/cut/evidence.rs`).
     pub(crate) updated_ms: i64,
     /// Wall clock, milliseconds; -1 before the first transaction.
     pub(crate) started_ms: i64,

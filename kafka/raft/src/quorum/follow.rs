@@ -41,6 +41,7 @@ enum Contact {
     #[default]
     NotYet,
     Fetched,
+    /// The leader has resigned, denied being the leader, or refused a connection.
     /// This is final: a fetch response that was already in flight does not revive the leader.
     Resigned,
 }
@@ -161,8 +162,8 @@ impl Quorum {
             // The logs match up to the fetch offset. The next fetch acknowledges these records, once they are flushed.
             self.append_fetched(response.records.bytes().unwrap_or_default())?;
             if response.high_watermark > self.log.end().offset {
-                // A leader reports a high watermark only after a commit in its own epoch, so that is the record's
-                // epoch.
+                // The last record below the leader's high watermark is of the current epoch, because a leader reports
+                // no high watermark before its first commit.
                 self.record_committed_end(OffsetAndEpoch { epoch: self.state.epoch, offset: response.high_watermark });
             }
 

@@ -13,6 +13,10 @@
 //! | A majority has flushed the LeaderChange record | `lead`: `advance_high_watermark` | |
 //! | The fetch response carries the high watermark | `serve_fetch`: `wake_fetches` | `follow`: `on_fetch_response` |
 //!
+//! Each replica reports the new leader to its host as [`Effect::Leader`]. In Ringlog the host is the `broker` crate:
+//! `poll_event` in `membership/quorum.rs` drains the effects, `leader_changed` there creates the controller on the
+//! winner, and `serve/cluster/membership.rs` installs it as the active controller.
+//!
 //! Every response enters through `responses`, and every state change goes through `role`.
 
 mod change_voters;
@@ -69,13 +73,14 @@ pub struct Quorum {
     /// The endpoints of `state.leader_id`, as far as they are known.
     leader_endpoints: Endpoints,
     log: Log,
-    /// See [`Recovery::lost_until`]. Between events it is beyond the end of `log`.
+    /// The log end that this replica had, and may have acknowledged, before it lost data ([`Recovery::lost_until`]).
+    /// Between events it is beyond the end of `log`.
     lost_end: Option<OffsetAndEpoch>,
-    /// See [`Recovery::held`].
+    /// Set after a forced recovery, while the host may still install a newer log ([`Recovery::held`]).
     is_held: bool,
-    /// See [`Quorum::learn_committed`].
+    /// The highest log end that other nodes have reported as committed ([`Quorum::learn_committed`]).
     known_committed_end: OffsetAndEpoch,
-    /// See [`Quorum::abstain`].
+    /// Set while another process has this node's identity, so that the two do not both vote ([`Quorum::abstain`]).
     is_abstaining: bool,
     /// The highest high watermark of any leader so far. It never decreases, and the log is never truncated below it.
     high_watermark: i64,
@@ -99,7 +104,8 @@ pub struct Quorum {
     discovery_count: usize,
     /// Cleared once this replica has seen itself in a committed voter set, so that it stays out after a removal.
     wants_to_join: bool,
-    /// `wants_to_join` ignores the voter sets that had been superseded at this offset.
+    /// The high watermark at the last call of [`Quorum::rejoin`], or -1. Having been removed from the voters before
+    /// this offset does not prevent auto-join.
     readmitted_at: i64,
     shutdown: Shutdown,
 }

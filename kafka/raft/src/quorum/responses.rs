@@ -126,7 +126,8 @@ impl Quorum {
             (Purpose::BeginEpoch(_), E::InvalidVoterKey) => {
                 self.in_flight.back_off(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
-            // The leader listens at the address that this node advertises. No other alarm has this error code.
+            // The leader listens at the address that this node advertises. The peer did not send DUPLICATE_VOTER: that
+            // code is substituted here, and in no other alarm, so that the host can recognize this case.
             (Purpose::OwnEntry, E::InvalidRequest) if is_own_address => {
                 return Err(Alarm::Refused(from, E::DuplicateVoter));
             }

@@ -100,15 +100,19 @@ impl Quorum {
         let is_leaving = self.log.membership().since_offset > self.high_watermark
             && self.log.previous_voters().is_some_and(|voters| voters.contains(local));
 
-        // A candidate must not lack records that it has acknowledged or knows to be committed. Followers must be able
-        // to reach it, and there must be a next epoch.
         (self.voters().contains(local) || is_leaving)
+            // It must have refetched the records that it acknowledged and then lost.
             && self.lost_end.is_none()
+            // It must have the records that other nodes know to be committed.
             && self.missing_end().is_none()
+            // After a forced recovery, the host may first install a newer log.
             && !self.is_held
+            // No other process may have this node's identity.
             && !self.abstains()
+            // Followers must be able to reach it.
             && (!self.config.endpoints.is_empty() || needs_no_listener)
             && self.shutdown == Shutdown::NotRequested
+            // There must be a next epoch.
             && self.state.epoch < i32::MAX
     }
 

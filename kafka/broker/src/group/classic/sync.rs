@@ -106,8 +106,8 @@ impl ClassicGroup {
         let id = request.member.clone();
         self.mark_synced(fx, &id);
         if let State::Stable(_) = self.state {
-            // The assignment is already durable, so the member is late or is retrying. The client will use it for a
-            // whole session timeout from now on.
+            // The assignment is already durable, so the member is late or is retrying. Restart its session, because
+            // the client starts its own session timer with this response.
             self.restart_session(fx, &id);
             return fx.reply(to, Reply::Sync(self.sync_reply(&id)));
         }
@@ -146,8 +146,8 @@ impl ClassicGroup {
         let before: usize = self.members.values().map(|member| member.assignment.len()).sum();
         let more = assignment.values().map(|it| it.len()).sum::<usize>().saturating_sub(before);
 
-        // An ordinary assignment at most doubles its members' overhead. It is always accepted, so that the group can
-        // rebalance even at the memory limit.
+        // An assignment that averages at most `MEMBER_OVERHEAD_BYTES` per member is always accepted, so that the group
+        // can rebalance even at the memory limit. Each member is already charged that much, which bounds the excess.
         let is_small = before + more <= self.members.len() * MEMBER_OVERHEAD_BYTES;
         if !is_small && !fx.memory.pool.has_reserve(more) {
             let error = fx.refuse_for_memory(&self.id);

@@ -40,6 +40,7 @@ pub(super) fn matching_topics(
         return None;
     }
     let is_wanted = |name: &&Arc<str>| pattern.matches(name) && access.is_none_or(|it| it.topic_name(name).is_ok());
+    // Shadow topics replicate another region's internal topics, and only a failover reads them.
     let names = image.topics().filter(|topic| !topic.is_shadow()).map(|topic| &topic.name);
     Some(names.filter(is_wanted).cloned().collect_set())
 }

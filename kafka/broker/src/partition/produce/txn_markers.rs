@@ -16,6 +16,9 @@ use protocol::region::revoked_from;
 impl<S: Storage> Partitions<S> {
     /// Appends a marker, and responds once the high watermark has passed it. `decided_ms` is the time of the
     /// coordinator's prepare record, if known.
+    ///
+    /// An ordinary marker is checked, appended and awaited. The two special cases, a revocation and a read-only region,
+    /// arise only with replication between regions.
     pub(super) fn try_append_marker(
         &mut self,
         now: Now,
@@ -25,7 +28,10 @@ impl<S: Storage> Partitions<S> {
         decided_ms: Option<i64>,
     ) -> Result<Attempt, ProduceError> {
         let TxnMarkerParams { producer_id, epoch, marker, .. } = *params;
-        // A revocation is an abort marker, written after a region failover, that also aborts committed records.
+
+        // A region failover rolls back the commits that were only partly replicated. It does so with a "revocation": an
+        // abort marker that also aborts committed records. `revoked_from` computes the first of them from the marker's
+        // offset. Only the kind of marker matters here, so any offset will do.
         let is_revocation = revoked_from(marker, 0).is_some();
         let partition = self.partition(&key)?;
 
@@ -82,6 +88,7 @@ impl<C> Partition<C> {
     /// Rejects a marker from a fenced coordinator, or for an earlier transaction of the producer.
     fn check_marker(&self, params: &TxnMarkerParams) -> Result<(), ErrorCode> {
         let TxnMarkerParams { producer_id, epoch, marker, bumps_epoch, may_be_stale } = *params;
+        // The highest producer id is reserved for the markers with which a mirror skips offsets deleted at its source.
         if !(0..Marker::GAP_PRODUCER_ID).contains(&producer_id) || epoch < 0 {
             return Err(ErrorCode::InvalidRequest);
         }

@@ -31,7 +31,7 @@ pub(crate) enum Purpose {
     /// ApiVersions, to check that a voter is reachable at its new address.
     Probe,
     /// A change to this node's own entry in the voter set.
-    OwnEntry,
+    UpdateLocalVoter,
 }
 
 #[derive(Debug)]

@@ -6,6 +6,7 @@
 //! The host owns the sockets, files and clocks, and interprets all records other than control records.
 
 mod clock;
+mod compat;
 mod config;
 mod control;
 mod disk;
@@ -18,8 +19,8 @@ mod message;
 mod quorum;
 mod quorum_state;
 mod recovery;
-mod slack;
 mod snapshot;
+mod timeout_extension;
 mod voters;
 
 pub use clock::Now;

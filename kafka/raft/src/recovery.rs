@@ -36,9 +36,9 @@ pub struct Recovery {
     pub(crate) log: Log,
     /// Whether the log passes through the snapshot's end. If it never does, the node stopped between storing a leader's
     /// snapshot and resetting its own log, and the log is obsolete.
-    pub(crate) meets_snapshot: bool,
-    pub(crate) lost_end: Option<OffsetAndEpoch>,
-    pub(crate) is_held: bool,
+    pub(crate) log_matches_snapshot: bool,
+    pub(crate) log_end_before_loss: Option<OffsetAndEpoch>,
+    pub(crate) is_candidacy_suspended: bool,
 }
 
 impl Recovery {
@@ -52,9 +52,9 @@ impl Recovery {
         Ok(Recovery {
             state,
             log,
-            meets_snapshot: log_start_offset == snapshot_end_offset,
-            lost_end: None,
-            is_held: false,
+            log_matches_snapshot: log_start_offset == snapshot_end_offset,
+            log_end_before_loss: None,
+            is_candidacy_suspended: false,
         })
     }
 
@@ -64,17 +64,19 @@ impl Recovery {
     /// log. The host repeats this call at every start until it has flushed such a log. The `QuorumState` must be
     /// intact.
     #[must_use]
-    pub fn lost_until(self, end: OffsetAndEpoch) -> Self {
+    pub fn with_log_end_before_loss(self, end: OffsetAndEpoch) -> Self {
         Recovery {
-            lost_end: Some(end).filter(|_| !marks::planted!("quorum: forget what a damaged log had acknowledged")),
+            log_end_before_loss: Some(end)
+                .filter(|_| !marks::planted!("quorum: forget what a damaged log had acknowledged")),
             ..self
         }
     }
 
-    /// Keeps the replica from becoming a candidate until [`Quorum::release`](crate::Quorum::release).
+    /// Keeps the replica from becoming a candidate until
+    /// [`Quorum::resume_candidacy`](crate::Quorum::resume_candidacy).
     #[must_use]
-    pub fn held(self) -> Self {
-        Recovery { is_held: true, ..self }
+    pub fn with_candidacy_suspended(self) -> Self {
+        Recovery { is_candidacy_suspended: true, ..self }
     }
 
     /// The voter set according to the snapshot and the replayed batches.
@@ -86,12 +88,12 @@ impl Recovery {
     pub fn replay(&mut self, batches: &[u8]) -> Result<(), StartError> {
         for batch in iter_batches(batches) {
             let batch = batch.map_err(LogError::from)?;
-            if self.meets_snapshot {
+            if self.log_matches_snapshot {
                 self.log.append(&batch)?;
             } else {
                 batch.check_crc().map_err(LogError::from)?;
                 let end = OffsetAndEpoch { epoch: batch.leader_epoch(), offset: batch.next_offset() };
-                self.meets_snapshot = end == self.log.start();
+                self.log_matches_snapshot = end == self.log.start();
             }
         }
         Ok(())

@@ -60,15 +60,15 @@ pub(crate) struct MetadataReplica {
 }
 
 impl MetadataReplica {
-    /// Resumes from the recovered log. `restored` is its snapshot, if decoded. For `lost_end`, see
-    /// [`Recovery::lost_until`].
+    /// Resumes from the recovered log. `restored` is its snapshot, if decoded. For `log_end_before_loss`, see
+    /// [`Recovery::with_log_end_before_loss`].
     pub(crate) fn new(
         now: Now,
         settings: &Arc<BrokerSettings>,
         cluster: &ClusterSettings,
         found: &FoundMetadata,
         restored: Option<Replay>,
-        lost_end: OffsetAndEpoch,
+        log_end_before_loss: OffsetAndEpoch,
     ) -> Result<Self, Box<dyn Error>> {
         let (mut replay, mut checked, mut snapshot) =
             (Replay::new(empty_image(settings)), raft::Snapshot::default(), Default::default());
@@ -83,7 +83,8 @@ impl MetadataReplica {
                 replay = restored;
             }
         }
-        let mut recovery = Recovery::new(found.state, checked, found.log_start)?.lost_until(lost_end);
+        let mut recovery =
+            Recovery::new(found.state, checked, found.log_start)?.with_log_end_before_loss(log_end_before_loss);
         recovery.replay(&found.log)?;
         let mut config = config(settings, cluster)?;
         if !cluster.has_quorum_address() {
@@ -91,7 +92,7 @@ impl MetadataReplica {
         }
         let recovered = cluster.controller.as_ref().and_then(|_| recovered_image(&replay, &found.log));
         if recovered.as_ref().is_some_and(|image| is_before_election(image, settings.node_id)) {
-            recovery = recovery.held();
+            recovery = recovery.with_candidacy_suspended();
         }
         let quorum = Quorum::new(now.into(), config, recovery)?;
         let inherited = Some(replay.image().deleted()).filter(|ids| !ids.is_empty());

@@ -137,11 +137,11 @@ impl Sessions {
     }
 
     /// Gives brokers that are not voters more time to find a new controller, if the quorum's timeouts are extended by
-    /// `slack_ms`.
-    pub(crate) fn allow_for_search(&mut self, image: &MetadataImage, slack_ms: u64) {
+    /// `timeout_extension_ms`.
+    pub(crate) fn allow_for_search(&mut self, image: &MetadataImage, timeout_extension_ms: u64) {
         let observers = self.by_broker.iter_mut().filter(|(id, _)| !image.members().controllers.contains_key(id));
         // They wait for one fetch timeout and one request timeout.
-        observers.for_each(|(_, session)| session.expires_ms += 2 * slack_ms);
+        observers.for_each(|(_, session)| session.expires_ms += 2 * timeout_extension_ms);
     }
 
     /// Lengthens all sessions while this node's disk is slow or its checks run late. Call it before each check.

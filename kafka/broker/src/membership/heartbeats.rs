@@ -68,7 +68,7 @@ impl Membership {
                     ". This node has no metadata, so it votes only in a new cluster: start the other voters{hints}"
                 );
             }
-            if let Some((end, witness)) = self.replica.quorum.missing_end().zip(self.screen.witness) {
+            if let Some((end, witness)) = self.replica.quorum.unreplicated_committed_end().zip(self.screen.witness) {
                 hints = format!(
                     ". Node {witness} has committed metadata up to offset {} in epoch {}, which this node lacks, so it votes only \
                      for a node that has it. Start all voters. If they were restored or formatted again, see `ringlog cluster \

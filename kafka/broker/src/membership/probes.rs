@@ -76,7 +76,7 @@ impl Membership {
         // On slow disks an election takes a long time, which does not mean that this node is isolated.
         let mut health = self.watchdog.health();
         let is_merely_slow = health.is_slow && !health.has(DirHealth::Hanging);
-        let election_ms = if is_merely_slow { 2 * self.replica.quorum.slack_ms() } else { 0 };
+        let election_ms = if is_merely_slow { 2 * self.replica.quorum.timeout_extension_ms() } else { 0 };
         health.has_lost_controller = self.member.has_lost_controller(cluster, election_ms, timer);
         health.is_fenced_for_disk = health.has(DirHealth::Hanging) && self.member.is_fenced;
 

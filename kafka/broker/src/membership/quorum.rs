@@ -40,8 +40,8 @@ impl Membership {
         let quorum = self.quorum();
         // If version 0 were reported while the log is fetched again, an empty node would consider itself a static
         // voter.
-        let (lost_end, lost_version) = self.lost;
-        let version = if quorum.log_end() < lost_end { lost_version } else { quorum.kraft_version() };
+        let (log_end_before_loss, lost_version) = self.lost;
+        let version = if quorum.log_end() < log_end_before_loss { lost_version } else { quorum.kraft_version() };
         version.max(cluster.voters_are_in_log.into())
     }
 
@@ -167,7 +167,7 @@ impl Membership {
         }
 
         let mut plan = controller.plan();
-        controller.sessions.allow_for_overload(self.replica.quorum.slack_ms(), timer.now_ms);
+        controller.sessions.allow_for_overload(self.replica.quorum.timeout_extension_ms(), timer.now_ms);
         let expired = controller.sessions.expire_together(plan.image(), timer.now_ms);
         for id in expired.iter().filter(|id| plan.image().is_alive(**id)) {
             marks::reached!("controller: a silent broker was fenced");
@@ -233,8 +233,9 @@ impl Membership {
                     if key == ApiKey::Fetch {
                         self.offer.fetched_from = Some(to.clone());
                     }
-                    let deadline_ms =
-                        cx.now.mono_ms + cluster.quorum_timeouts.request_ms + self.replica.quorum.slack_ms();
+                    let deadline_ms = cx.now.mono_ms
+                        + cluster.quorum_timeouts.request_ms
+                        + self.replica.quorum.timeout_extension_ms();
                     cx.links.call(to, channel, call, MemberCall::Quorum(id, key), deadline_ms);
                 }
                 raft::Effect::Reply(to, reply) => {
@@ -309,7 +310,7 @@ impl Membership {
         {
             controller.sessions.note_exited(id);
         }
-        controller.sessions.allow_for_search(&image, self.replica.quorum.slack_ms());
+        controller.sessions.allow_for_search(&image, self.replica.quorum.timeout_extension_ms());
         let mut plan = controller.plan();
 
         // The previous controller failed in the middle of a metadata transaction.

@@ -151,7 +151,7 @@ impl Membership {
                 "the quorum is recovered. Nothing expires until you have checked the topics and their settings, and have run \
                  `ringlog cluster recover --finish`"
             );
-            return self.replica.quorum.release(now.into());
+            return self.replica.quorum.resume_candidacy(now.into());
         }
 
         let missing = search.missing();

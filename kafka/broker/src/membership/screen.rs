@@ -133,9 +133,9 @@ impl Membership {
 
         // Learn what the sender knows to be committed before the quorum handles the request, which may be a vote.
         self.note_committed_elsewhere(sender.committed);
-        let missing = self.replica.quorum.missing_end();
+        let missing = self.replica.quorum.unreplicated_committed_end();
         self.replica.quorum.learn_committed(now.into(), sender.committed);
-        if self.replica.quorum.missing_end() > missing {
+        if self.replica.quorum.unreplicated_committed_end() > missing {
             self.screen.witness = Some(id);
         }
 
@@ -185,7 +185,7 @@ impl Membership {
         };
         let epoch = epoch.map(|partition| partition.current_leader_epoch);
         self.replica.origin.id.zip(sender.origin).is_some_and(|(own, theirs)| own != theirs)
-            || epoch.is_some_and(|epoch| self.replica.quorum.leads_without(epoch, sender.committed))
+            || epoch.is_some_and(|epoch| self.replica.quorum.is_leader_missing_committed(epoch, sender.committed))
     }
 
     /// Whether a controller lacks metadata that this node knows to be committed, so that the node cannot follow it.
@@ -244,7 +244,7 @@ impl Membership {
                 offset: if quorum.has_batch_end(end) { end.offset } else { 0 },
                 leader_end_offset: quorum.log_end().offset,
             };
-            let silence_ms = cluster.quorum_timeouts.fetch_ms + quorum.slack_ms();
+            let silence_ms = cluster.quorum_timeouts.fetch_ms + quorum.timeout_extension_ms();
             self.screen.incumbents.handle_fetch(fetch, now.mono_ms, silence_ms).map(|it| (it, Vec::new()))
         };
         if let Some(proven) = proven.filter(|(it, _)| it.address.is_some() && self.screen.proven.len() < PROVEN_MAX) {

@@ -1,7 +1,7 @@
 //! What startup does with a damaged metadata log: it sets the directory aside, and the node fetches the log from the quorum again.
 //!
 //! The node keeps its directory id and its partitions. The election state is restored from its copy, and the node votes
-//! as if its log still reached the acknowledged end ([`raft::Recovery::lost_until`]).
+//! as if its log still reached the acknowledged end ([`raft::Recovery::with_log_end_before_loss`]).
 //!
 //! | A crash after | The next start finds |
 //! |---|---|

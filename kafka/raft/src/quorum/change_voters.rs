@@ -91,7 +91,7 @@ impl Quorum {
         self.event(now, |quorum| {
             let reported = &quorum.ready_leader()?.reported_voters;
             if quorum.kraft_version() == 0 {
-                let own = quorum.own_entry();
+                let own = quorum.local_voter();
                 let entry = |old: &Voter| {
                     let new = if old.key.id == own.key.id { &own } else { reported.get(&old.key.id)? };
                     new.kraft_versions.contains(&1).then(|| new.clone())
@@ -169,7 +169,7 @@ impl Quorum {
         // The leader has no other node to send UpdateRaftVoter to, so it updates its own entry directly.
         if self.check_may_change().is_ok()
             && self.has_stale_entry()
-            && let Ok(voters) = self.voters().with(self.own_entry())
+            && let Ok(voters) = self.voters().with(self.local_voter())
         {
             self.append_control(self.control_batch().voters(&voters));
         }
@@ -327,7 +327,8 @@ impl Quorum {
 
     /// Whether a voter is the leader, or has caught up within the fetch timeout.
     fn is_caught_up(&self, leader: &Leader, voter: ReplicaKey) -> bool {
-        let since_ms = self.clock.now.mono_ms.saturating_sub(self.config.timeouts.fetch_ms + self.slack_ms());
+        let since_ms =
+            self.clock.now.mono_ms.saturating_sub(self.config.timeouts.fetch_ms + self.timeout_extension_ms());
         voter.matches(self.config.local)
             || leader.replicas.progress(voter).caught_up.is_some_and(|then| then.mono_ms >= since_ms)
     }

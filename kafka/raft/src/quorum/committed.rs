@@ -34,7 +34,7 @@ impl Quorum {
     }
 
     /// The committed end that this replica has learned of, as long as its own log is behind it.
-    pub fn missing_end(&self) -> Option<OffsetAndEpoch> {
+    pub fn unreplicated_committed_end(&self) -> Option<OffsetAndEpoch> {
         Some(self.known_committed_end).filter(|end| *end > self.log.end())
     }
 
@@ -43,10 +43,10 @@ impl Quorum {
     ///
     /// Returns false after [`force_voters`](crate::force_voters), which may discard such records, and if only a
     /// snapshot covers `end`.
-    pub fn leads_without(&self, epoch: i32, end: OffsetAndEpoch) -> bool {
+    pub fn is_leader_missing_committed(&self, epoch: i32, end: OffsetAndEpoch) -> bool {
         self.state() == State::Leader
-            && epoch <= self.state.epoch
-            && self.state.epoch.saturating_sub(end.epoch) < EPOCH_GAP / 2
+            && epoch <= self.election_state.epoch
+            && self.election_state.epoch.saturating_sub(end.epoch) < EPOCH_GAP / 2
             && self.diverges_from(end)
     }
 
@@ -78,7 +78,7 @@ impl Quorum {
 
     fn withdraw_candidacy(&mut self) {
         if matches!(self.state(), State::Prospective | State::Candidate) && !self.can_become_candidate() {
-            self.become_unattached(self.state);
+            self.become_unattached(self.election_state);
         }
     }
 }

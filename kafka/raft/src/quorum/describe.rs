@@ -16,8 +16,8 @@ impl Quorum {
         metadata_partition!(request.topics).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let (voters, local) = (self.voters(), self.config.local);
         let mut partition = PartitionState {
-            leader_id: self.state.leader_id.unwrap_or(-1),
-            leader_epoch: self.state.epoch,
+            leader_id: self.election_state.leader_id.unwrap_or(-1),
+            leader_epoch: self.election_state.epoch,
             high_watermark: -1,
             ..Default::default()
         };

@@ -49,7 +49,7 @@ impl Quorum {
     /// to persist than a short timeout lasts.
     pub(super) fn election_ms(&self) -> u64 {
         let (timeouts, failed_epochs) =
-            (self.config.timeouts, self.state.epoch.saturating_sub(self.log.end().epoch).clamp(0, 16));
+            (self.config.timeouts, self.election_state.epoch.saturating_sub(self.log.end().epoch).clamp(0, 16));
         (timeouts.election_ms << failed_epochs).min(timeouts.election_backoff_ms_max).max(timeouts.election_ms)
     }
 
@@ -63,9 +63,9 @@ impl Quorum {
     pub(super) fn become_prospective_or_unattached(&mut self) {
         if self.can_become_candidate() {
             let election = self.new_election();
-            self.transition(self.state, Role::Prospective(election));
+            self.transition(self.election_state, Role::Prospective(election));
         } else {
-            self.become_unattached(self.state);
+            self.become_unattached(self.election_state);
         }
     }
 
@@ -73,8 +73,9 @@ impl Quorum {
     /// are durable.
     pub(super) fn become_candidate(&mut self) {
         assert!(self.can_become_candidate(), "only voters become candidates");
-        self.slack.became_candidate(self.clock.now.mono_ms);
-        let state = QuorumState { epoch: self.state.epoch + 1, leader_id: None, voted: Some(self.config.local) };
+        self.timeout_extension.became_candidate(self.clock.now.mono_ms);
+        let state =
+            QuorumState { epoch: self.election_state.epoch + 1, leader_id: None, voted: Some(self.config.local) };
         let election = self.new_election();
         self.transition(state, Role::Candidate(election));
     }
@@ -93,11 +94,12 @@ impl Quorum {
 
         // The round is lost if there would be no majority even with all outstanding votes.
         let is_lost = !self.voters().has_majority(|voter| election.votes.get(&voter.id) != Some(&Vote::Rejected));
-        // Slack is for slow disks. A voter that has rejected a pre-vote is not waiting for its disk, and may grant the
+        // The extension is for slow disks. A voter that has rejected a pre-vote is not waiting for its disk, and may grant the
         // next one, so the timeout is not extended then.
         let is_rejected = self.state() == State::Prospective
             && election.votes.iter().any(|(id, vote)| *vote == Vote::Rejected && *id != self.config.local.id);
-        let is_expired = self.clock.poll(election.deadline_ms + if is_rejected { 0 } else { self.slack_ms() });
+        let is_expired =
+            self.clock.poll(election.deadline_ms + if is_rejected { 0 } else { self.timeout_extension_ms() });
         match self.state() {
             State::Prospective if is_won => self.become_candidate(),
             // The epoch has not changed, so its leader, if there is one, may still be alive.
@@ -123,9 +125,9 @@ impl Quorum {
 
     /// Handles a Vote request. The response is withheld until the vote is durable.
     pub(super) fn on_vote(&mut self, origin: &Origin, request: &VoteRequest<'_>) -> Result<(), ErrorCode> {
-        let ballot = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
-        let vote = self.vote(request.voter_id, ballot);
-        let leader = self.leader_for(origin, ballot.replica_id);
+        let partition = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
+        let vote = self.vote(request.voter_id, partition);
+        let leader = self.leader_for(origin, partition.replica_id);
         let partition = PartitionResult {
             partition_index: 0,
             error_code: vote.err().map_or(0, ErrorCode::code),
@@ -141,56 +143,60 @@ impl Quorum {
 
     /// Decides a vote or pre-vote. Neither node has to be in this replica's voter set, because the requester's log may
     /// have a newer one.
-    fn vote(&mut self, voter_id: i32, ballot: &PartitionData) -> Result<Vote, ErrorCode> {
-        let requester = ReplicaKey { id: ballot.replica_id, directory_id: ballot.replica_directory_id };
-        let requester_end = OffsetAndEpoch { epoch: ballot.last_offset_epoch, offset: ballot.last_offset };
-        self.check_sender(requester.id, ballot.replica_epoch)?;
+    fn vote(&mut self, voter_id: i32, request: &PartitionData) -> Result<Vote, ErrorCode> {
+        let requester = ReplicaKey { id: request.replica_id, directory_id: request.replica_directory_id };
+        let requester_end = OffsetAndEpoch { epoch: request.last_offset_epoch, offset: request.last_offset };
+        self.check_sender(requester.id, request.replica_epoch)?;
 
         // A candidate has just incremented its epoch, so it cannot have records of that epoch. A prospective one can.
-        let last_epoch_max = if ballot.pre_vote { ballot.replica_epoch } else { ballot.replica_epoch - 1 };
+        let last_epoch_max = if request.pre_vote { request.replica_epoch } else { request.replica_epoch - 1 };
         if requester_end.offset < 0 || !(0..=last_epoch_max).contains(&requester_end.epoch) {
             return Err(ErrorCode::InvalidRequest);
         }
 
         // A higher epoch ends the current one, even if the vote is then rejected.
-        if ballot.replica_epoch > self.state.epoch {
-            self.enter_epoch(ballot.replica_epoch);
+        if request.replica_epoch > self.election_state.epoch {
+            self.enter_epoch(request.replica_epoch);
         }
-        assert_eq!(ballot.replica_epoch, self.state.epoch, "a vote is decided in the requester's epoch");
-        self.check_receiver(ReplicaKey { id: voter_id, directory_id: ballot.voter_directory_id })?;
+        assert_eq!(request.replica_epoch, self.election_state.epoch, "a vote is decided in the requester's epoch");
+        self.check_receiver(ReplicaKey { id: voter_id, directory_id: request.voter_directory_id })?;
 
         // Raft's election restriction: the winner must have every committed record, so its log must be at least as up
         // to date as this one. That includes records that this replica has lost, or knows to be committed elsewhere.
-        let is_up_to_date = requester_end >= self.lost_end.unwrap_or(self.log.end()).max(self.known_committed_end)
+        let is_up_to_date = requester_end
+            >= self.log_end_before_loss.unwrap_or(self.log.end()).max(self.known_committed_end)
             || marks::planted!("quorum: vote for a shorter log");
         let is_up_to_date = is_up_to_date && (requester_end.offset == 0 || !self.may_have_been_reformatted());
-        let granted = match (&self.role, self.state.voted) {
+        let granted = match (&self.role, self.election_state.voted) {
             // A leader, and a follower that is in contact with it, see no reason for an election.
             (Role::Leader(_), _) => false,
             _ if self.abstains() => false,
             (Role::Follower(follower), _) if follower.has_live_leader() => false,
             // A pre-vote is not binding, so it can be granted to several replicas, and after a vote.
-            _ if ballot.pre_vote => is_up_to_date,
+            _ if request.pre_vote => is_up_to_date,
             // This epoch already has a leader, or this replica has voted for itself.
             (Role::Follower(_) | Role::Candidate(_) | Role::Resigned(_), _) => false,
             // There is one vote per epoch. A retry from the same candidate is granted again.
             (_, Some(voted)) => voted.matches(requester),
-            (_, None) => self.state.leader_id.is_none() && is_up_to_date,
+            (_, None) => self.election_state.leader_id.is_none() && is_up_to_date,
         };
 
         // Persist the vote. That also restarts the election timeout, which gives the candidate time to win.
-        if granted && !ballot.pre_vote && self.state.voted.is_none() {
-            self.become_unattached(QuorumState { voted: Some(requester), ..self.state });
+        if granted && !request.pre_vote && self.election_state.voted.is_none() {
+            self.become_unattached(QuorumState { voted: Some(requester), ..self.election_state });
         }
-        if granted && !ballot.pre_vote {
-            assert!(self.state.voted.is_some_and(|voted| voted.matches(requester)), "a granted vote is recorded");
+        if granted && !request.pre_vote {
+            assert!(
+                self.election_state.voted.is_some_and(|voted| voted.matches(requester)),
+                "a granted vote is recorded"
+            );
         }
 
         // The followers of a failed leader time out together. If two won their pre-votes, each would vote for itself.
         // So this replica yields to a rival with a longer log or a lower id.
         let is_preferred = requester_end > self.log.end() || requester.id < self.config.local.id;
-        if granted && ballot.pre_vote && is_preferred && self.state() == State::Prospective {
-            self.become_unattached(self.state);
+        if granted && request.pre_vote && is_preferred && self.state() == State::Prospective {
+            self.become_unattached(self.election_state);
         }
         Ok(granted.into())
     }
@@ -207,7 +213,7 @@ impl Quorum {
     fn vote_request(&self, voter: ReplicaKey) -> Request<'static> {
         let partition = PartitionData {
             partition_index: 0,
-            replica_epoch: self.state.epoch,
+            replica_epoch: self.election_state.epoch,
             replica_id: self.config.local.id,
             replica_directory_id: self.config.local.directory_id,
             voter_directory_id: voter.directory_id,

@@ -32,7 +32,7 @@ impl Quorum {
         let deadline_ms = self.clock.after_random(self.config.timeouts.election_ms);
         self.leader_endpoints = self.config.endpoints.clone();
         self.transition(
-            self.state,
+            self.election_state,
             Role::Resigned(Resigned { deadline_ms, unacknowledged: successors.clone(), successors }),
         );
     }
@@ -41,8 +41,8 @@ impl Quorum {
         let Role::Resigned(resigned) = &self.role else { return };
 
         // No successor has appeared. This replica can take part in an election again only in a later epoch.
-        if self.clock.poll(resigned.deadline_ms + self.slack_ms()) && self.state.epoch < i32::MAX {
-            return self.enter_epoch(self.state.epoch + 1);
+        if self.clock.poll(resigned.deadline_ms + self.timeout_extension_ms()) && self.election_state.epoch < i32::MAX {
+            return self.enter_epoch(self.election_state.epoch + 1);
         }
         let successors = resigned.successors.clone();
         for voter in resigned.unacknowledged.clone() {
@@ -94,7 +94,7 @@ impl Quorum {
         // The successors time out one after another, so that they do not split the vote.
         let deadline_ms = self.clock.after(self.successor_backoff_ms(&claim.preferred_candidates));
         if let (Ok(()), Role::Follower(follower)) = (accepted, &mut self.role) {
-            follower.on_leader_resigned(deadline_ms);
+            follower.on_leader_lost(deadline_ms);
         }
         let error_code = accepted.err().map_or(0, ErrorCode::code);
         let leader = self.leader_for_claimant(origin, claim.leader_id, claim.leader_epoch);
@@ -114,7 +114,7 @@ impl Quorum {
             partition_index: 0,
             voter_directory_id: voter.directory_id,
             leader_id: self.config.local.id,
-            leader_epoch: self.state.epoch,
+            leader_epoch: self.election_state.epoch,
         };
         Request::BeginQuorumEpoch(BeginQuorumEpochRequest {
             cluster_id: self.cluster_id(),
@@ -134,7 +134,7 @@ impl Quorum {
         let partition = end::PartitionData {
             partition_index: 0,
             leader_id: self.config.local.id,
-            leader_epoch: self.state.epoch,
+            leader_epoch: self.election_state.epoch,
             preferred_successors: successors.iter().map(|key| key.id).collect(),
             preferred_candidates: successors.iter().map(candidate).collect(),
         };
@@ -165,7 +165,7 @@ impl Quorum {
 
     /// A node that claims to lead the current epoch gets no leader in the response. `guard` explains why.
     fn leader_for_claimant(&self, origin: &Origin, id: i32, epoch: i32) -> CurrentLeader {
-        if epoch == self.state.epoch {
+        if epoch == self.election_state.epoch {
             CurrentLeader { epoch, id: -1, address: None }
         } else {
             self.leader_for(origin, id)

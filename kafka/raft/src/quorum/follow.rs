@@ -43,7 +43,7 @@ enum Contact {
     Fetched,
     /// The leader has resigned, denied being the leader, or refused a connection.
     /// This is final: a fetch response that was already in flight does not revive the leader.
-    Resigned,
+    Lost,
 }
 
 impl Follower {
@@ -57,8 +57,8 @@ impl Follower {
         self.contact == Contact::Fetched
     }
 
-    pub(super) fn on_leader_resigned(&mut self, deadline_ms: u64) {
-        (self.contact, self.deadline_ms) = (Contact::Resigned, self.deadline_ms.min(deadline_ms));
+    pub(super) fn on_leader_lost(&mut self, deadline_ms: u64) {
+        (self.contact, self.deadline_ms) = (Contact::Lost, self.deadline_ms.min(deadline_ms));
     }
 }
 
@@ -67,7 +67,7 @@ impl Quorum {
     /// to one peer after another, because even an error response names the leader.
     pub(super) fn drive_unattached(&mut self) {
         let Role::Unattached { deadline_ms } = self.role else { return };
-        if self.can_become_candidate() && self.clock.poll(deadline_ms + self.slack_ms()) {
+        if self.can_become_candidate() && self.clock.poll(deadline_ms + self.timeout_extension_ms()) {
             self.become_prospective_or_unattached();
         } else if self.may_fetch()
             && let Some(to) = self.next_discovery_address()
@@ -79,9 +79,10 @@ impl Quorum {
     /// Keeps one fetch in flight, and gives up on the leader when the fetch timeout expires.
     pub(super) fn drive_follower(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
-        // Slack is for a slow leader, not for one that is known to be gone.
-        let slack_ms = if follower.contact == Contact::Resigned || follower.is_refused { 0 } else { self.slack_ms() };
-        if self.clock.poll(follower.deadline_ms + slack_ms) {
+        // The extension is for a slow leader, not for one that is known to be gone.
+        let timeout_extension_ms =
+            if follower.contact == Contact::Lost || follower.is_refused { 0 } else { self.timeout_extension_ms() };
+        if self.clock.poll(follower.deadline_ms + timeout_extension_ms) {
             return self.become_prospective_or_unattached();
         }
         if self.may_fetch() {
@@ -94,7 +95,7 @@ impl Quorum {
                 self.send(Purpose::Fetch, to, request);
             }
         }
-        self.drive_own_entry();
+        self.drive_local_voter_update();
     }
 
     pub(super) fn on_fetch_failed(&mut self) {
@@ -106,7 +107,7 @@ impl Quorum {
     /// Shortens the fetch timeout if a leader that was reachable now refuses connections. The followers time out in the
     /// order of their ids, so that they do not split the vote.
     pub(super) fn on_connection_refused(&mut self, from: &Address) {
-        let goes_first = |id: i32| id < self.config.local.id && Some(id) != self.state.leader_id;
+        let goes_first = |id: i32| id < self.config.local.id && Some(id) != self.election_state.leader_id;
         let rank = self.voters().iter().filter(|voter| goes_first(voter.key.id)).count() as u64;
         let deadline_ms =
             self.clock.after(3 * self.config.timeouts.retry_backoff_ms + rank * self.config.timeouts.election_ms / 2);
@@ -115,7 +116,7 @@ impl Quorum {
         {
             follower.is_refused = true;
             if follower.has_live_leader() {
-                follower.on_leader_resigned(deadline_ms);
+                follower.on_leader_lost(deadline_ms);
             }
         }
     }
@@ -126,7 +127,7 @@ impl Quorum {
         match error {
             // The leader no longer serves this snapshot. The next Fetch returns the id of its current one.
             ErrorCode::SnapshotNotFound | ErrorCode::PositionOutOfRange => follower.snapshot = None,
-            ErrorCode::NotLeaderOrFollower if is_from_leader => follower.contact = Contact::Resigned,
+            ErrorCode::NotLeaderOrFollower if is_from_leader => follower.contact = Contact::Lost,
             _ => {}
         }
     }
@@ -150,7 +151,7 @@ impl Quorum {
             }
         } else if snapshot.epoch >= 0 || snapshot.offset >= 0 {
             // The leader no longer has the records that this replica needs, so fetch its snapshot first.
-            if snapshot.offset < 0 || !(0..=self.state.epoch).contains(&snapshot.epoch) {
+            if snapshot.offset < 0 || !(0..=self.election_state.epoch).contains(&snapshot.epoch) {
                 return Err(Alarm::Malformed(from));
             }
             if snapshot.offset <= self.high_watermark {
@@ -164,7 +165,10 @@ impl Quorum {
             if response.high_watermark > self.log.end().offset {
                 // The last record below the leader's high watermark is of the current epoch, because a leader reports
                 // no high watermark before its first commit.
-                self.record_committed_end(OffsetAndEpoch { epoch: self.state.epoch, offset: response.high_watermark });
+                self.record_committed_end(OffsetAndEpoch {
+                    epoch: self.election_state.epoch,
+                    offset: response.high_watermark,
+                });
             }
 
             // Adopt the leader's high watermark, as far as this log reaches.
@@ -237,7 +241,9 @@ impl Quorum {
             Err(error) if error.is_partial() && size_bytes > 0 => Ok(()),
             // A Kafka leader that was deposed while it sent the response may include its successor's batches
             // (KAFKA-18723).
-            Ok(batch) if batch.leader_epoch() > self.state.epoch => Err(LogError::LaterEpoch(batch.leader_epoch())),
+            Ok(batch) if batch.leader_epoch() > self.election_state.epoch => {
+                Err(LogError::LaterEpoch(batch.leader_epoch()))
+            }
             Ok(batch) => self.log.append(&batch).map(|()| size_bytes += batch.size_bytes()),
             Err(error) => Err(error.into()),
         });
@@ -252,7 +258,7 @@ impl Quorum {
         let deadline_ms = self.clock.after(self.config.timeouts.fetch_ms);
         let follower = self.follower();
         (follower.tries_other_node, follower.is_refused) = (false, false);
-        if follower.contact != Contact::Resigned {
+        if follower.contact != Contact::Lost {
             (follower.contact, follower.deadline_ms) = (Contact::Fetched, deadline_ms);
         }
     }
@@ -269,7 +275,7 @@ impl Quorum {
     fn fetch_request(&self) -> Request<'static> {
         assert!(self.is_flushed(), "a fetch would acknowledge unflushed records");
         let partition = FetchPartition {
-            current_leader_epoch: self.state.epoch,
+            current_leader_epoch: self.election_state.epoch,
             fetch_offset: self.log.end().offset,
             last_fetched_epoch: self.log.end().epoch,
             replica_directory_id: self.config.local.directory_id,
@@ -289,7 +295,7 @@ impl Quorum {
     fn fetch_snapshot_request(&self, reader: &SnapshotReader) -> Request<'static> {
         let partition = PartitionSnapshot {
             partition: 0,
-            current_leader_epoch: self.state.epoch,
+            current_leader_epoch: self.election_state.epoch,
             snapshot_id: SnapshotId { end_offset: reader.id().offset, epoch: reader.id().epoch },
             position: reader.position().cast_signed(),
             replica_directory_id: self.config.local.directory_id,

@@ -28,7 +28,7 @@ use crate::voters::ReplicaKey;
 impl Quorum {
     /// Validates the sender of Vote, BeginQuorumEpoch or EndQuorumEpoch, and fences a stale epoch.
     pub(super) fn check_sender(&self, id: i32, epoch: i32) -> Result<(), ErrorCode> {
-        if epoch < self.state.epoch {
+        if epoch < self.election_state.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
         match id {
@@ -47,7 +47,7 @@ impl Quorum {
     /// Validates a request that only the leader serves. A leader resigns when it shuts down, so BROKER_NOT_AVAILABLE is
     /// never returned.
     pub(super) fn check_is_leader(&self, epoch: i32) -> Result<(), ErrorCode> {
-        match epoch.cmp(&self.state.epoch) {
+        match epoch.cmp(&self.election_state.epoch) {
             Ordering::Less => Err(ErrorCode::FencedLeaderEpoch),
             Ordering::Greater => Err(ErrorCode::UnknownLeaderEpoch),
             Ordering::Equal if self.state() == State::Leader => Ok(()),
@@ -57,9 +57,9 @@ impl Quorum {
 
     /// The leader to report to `requester_id`. A node is never named to itself: if it is the leader, it already knows.
     pub(super) fn leader_for(&self, origin: &Origin, requester_id: i32) -> CurrentLeader {
-        let id = self.state.leader_id.filter(|id| *id != requester_id);
+        let id = self.election_state.leader_id.filter(|id| *id != requester_id);
         let address = id.and(self.leader_endpoints.address(&origin.listener)).cloned();
-        CurrentLeader { epoch: self.state.epoch, id: id.unwrap_or(-1), address }
+        CurrentLeader { epoch: self.election_state.epoch, id: id.unwrap_or(-1), address }
     }
 
     /// The high watermark for a fetch response, or -1 if it is not known yet or is below the replica's own.

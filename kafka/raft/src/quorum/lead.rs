@@ -55,7 +55,7 @@ impl Quorum {
     /// `Effect::Leader`. Otherwise only the log shows whether it survived.
     pub fn append(&mut self, now: Now, epoch: i32, mut batch: Vec<u8>) -> Result<i64, AppendError> {
         self.event(now, |quorum| {
-            if epoch != quorum.state.epoch || !quorum.may_append() {
+            if epoch != quorum.election_state.epoch || !quorum.may_append() {
                 return Err(AppendError::NotLeader(epoch));
             }
             let (view, rest) = BatchView::parse(&batch).map_err(LogError::from)?;
@@ -75,14 +75,14 @@ impl Quorum {
 
     pub(super) fn become_leader(&mut self, election: &Election) {
         assert_eq!(self.state(), super::State::Candidate, "only a candidate wins an election");
-        assert_eq!(self.lost_end, None, "a replica that lacks acknowledged records never leads");
+        assert_eq!(self.log_end_before_loss, None, "a replica that lacks acknowledged records never leads");
         let id = self.config.local.id;
         let leader = Leader {
             epoch_start_offset: self.log.end().offset,
             elected_ms: self.clock.now.mono_ms,
             ..Leader::default()
         };
-        self.transition(QuorumState { leader_id: Some(id), ..self.state }, Role::Leader(Box::new(leader)));
+        self.transition(QuorumState { leader_id: Some(id), ..self.election_state }, Role::Leader(Box::new(leader)));
         self.leader_endpoints = self.config.endpoints.clone();
 
         // Begin the epoch with a LeaderChange record. Committing it also commits the records of earlier epochs, without
@@ -116,7 +116,7 @@ impl Quorum {
             && self.clock.poll(
                 majority_fetch_ms.unwrap_or(leader.elected_ms)
                     + timeouts.check_quorum_ms()
-                    + self.slack.for_followers_ms(self.clock.now.mono_ms),
+                    + self.timeout_extension.check_quorum_extension_ms(self.clock.now.mono_ms),
             );
 
         // A leader that has been removed from the voter set stays until that removal is committed.
@@ -147,7 +147,7 @@ impl Quorum {
     }
 
     pub(super) fn control_batch(&self) -> ControlBatch {
-        ControlBatch::new(self.log.end().offset, self.state.epoch, self.clock.now.wall_ms)
+        ControlBatch::new(self.log.end().offset, self.election_state.epoch, self.clock.now.wall_ms)
     }
 
     pub(super) fn append_control(&mut self, batch: ControlBatch) {

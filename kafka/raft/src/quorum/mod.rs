@@ -26,15 +26,15 @@ mod election;
 mod epoch;
 mod follow;
 mod guard;
-mod held;
 mod lead;
-mod own_entry;
+mod local_voter;
 mod progress;
 mod responses;
 mod role;
 mod serve_fetch;
 mod serve_snapshot;
 mod storage;
+mod suspended;
 
 use std::collections::VecDeque;
 
@@ -55,7 +55,7 @@ use crate::log::{Log, OffsetAndEpoch};
 use crate::message::{Reply, Request};
 use crate::quorum_state::QuorumState;
 use crate::recovery::{Recovery, StartError};
-use crate::slack::Slack;
+use crate::timeout_extension::TimeoutExtension;
 use crate::voters::{Address, Endpoints, VoterSet};
 
 /// One replica of the metadata log. The voter set in the log decides whether it is a voter or an observer.
@@ -66,18 +66,18 @@ use crate::voters::{Address, Endpoints, VoterSet};
 pub struct Quorum {
     config: Config,
     clock: Clock,
-    slack: Slack,
+    timeout_extension: TimeoutExtension,
     /// The epoch, its leader and this replica's vote. Only `transition` changes it, and also persists it.
-    state: QuorumState,
+    election_state: QuorumState,
     role: Role,
-    /// The endpoints of `state.leader_id`, as far as they are known.
+    /// The endpoints of `election_state.leader_id`, as far as they are known.
     leader_endpoints: Endpoints,
     log: Log,
-    /// The log end that this replica had, and may have acknowledged, before it lost data ([`Recovery::lost_until`]).
+    /// The log end that this replica had, and may have acknowledged, before it lost data ([`Recovery::with_log_end_before_loss`]).
     /// Between events it is beyond the end of `log`.
-    lost_end: Option<OffsetAndEpoch>,
-    /// Set after a forced recovery, while the host may still install a newer log ([`Recovery::held`]).
-    is_held: bool,
+    log_end_before_loss: Option<OffsetAndEpoch>,
+    /// Set after a forced recovery, while the host may still install a newer log ([`Recovery::with_candidacy_suspended`]).
+    is_candidacy_suspended: bool,
     /// The highest log end that other nodes have reported as committed ([`Quorum::learn_committed`]).
     known_committed_end: OffsetAndEpoch,
     /// Set while another process has this node's identity, so that the two do not both vote ([`Quorum::abstain`]).
@@ -93,7 +93,7 @@ pub struct Quorum {
     applied_offset: i64,
     disk: DiskQueue<Completion>,
     in_flight: InFlight,
-    /// Responses that are withheld until `state` is durable.
+    /// Responses that are withheld until `election_state` is durable.
     held_replies: Vec<Effect>,
     effects: VecDeque<Effect>,
     /// The last [`Effect::Leader`].
@@ -129,7 +129,7 @@ impl Quorum {
     /// Starts from the state on disk. The host has applied the snapshot of `recovery`, but none of the log.
     pub fn new(now: Now, config: Config, recovery: Recovery) -> Result<Self, StartError> {
         config.check()?;
-        let Recovery { state, mut log, meets_snapshot, lost_end, is_held } = recovery;
+        let Recovery { state, mut log, log_matches_snapshot, log_end_before_loss, is_candidacy_suspended } = recovery;
         log.static_voters = config.static_voters.clone();
         if log.voters().iter().len() == 0 && config.bootstrap_servers.is_empty() {
             return Err(StartError::Config { expected: "voters or bootstrap servers" });
@@ -142,11 +142,11 @@ impl Quorum {
             wants_to_join: config.auto_join && !config.endpoints.is_empty(),
             config,
             clock,
-            slack: Slack::default(),
-            state,
+            timeout_extension: TimeoutExtension::default(),
+            election_state: state,
             leader_endpoints: Endpoints::default(),
-            lost_end: lost_end.filter(|end| *end > log.end()),
-            is_held,
+            log_end_before_loss: log_end_before_loss.filter(|end| *end > log.end()),
+            is_candidacy_suspended,
             known_committed_end: OffsetAndEpoch::default(),
             is_abstaining: false,
             log,
@@ -167,7 +167,7 @@ impl Quorum {
         };
 
         // The node stopped while it installed a leader's snapshot. Finish that by discarding the old log.
-        if !meets_snapshot {
+        if !log_matches_snapshot {
             quorum.disk.push(DiskOp::Reset(start_offset), Completion::Nothing);
         }
         quorum.event(now, Self::resume);
@@ -201,7 +201,7 @@ impl Quorum {
 
     /// The node that this replica has voted for in the current epoch.
     pub fn voted_for(&self) -> Option<i32> {
-        self.state.voted.map(|key| key.id)
+        self.election_state.voted.map(|key| key.id)
     }
 
     /// The end of the log, including appends that are still queued for the disk.
@@ -248,21 +248,21 @@ impl Quorum {
     }
 
     /// The number of milliseconds by which the timeouts are currently extended because disks are slow.
-    pub fn slack_ms(&self) -> u64 {
-        self.slack.ms(self.clock.now.mono_ms)
+    pub fn timeout_extension_ms(&self) -> u64 {
+        self.timeout_extension.ms(self.clock.now.mono_ms)
     }
 
-    /// Reports that one of the host's own flushes on the log's disk took `latency_ms`. That keeps the slack current
-    /// while the log is idle.
+    /// Reports that one of the host's own flushes on the log's disk took `latency_ms`. That keeps the timeout
+    /// extension current while the log is idle.
     pub fn handle_flush_latency(&mut self, now: Now, latency_ms: u64) {
-        self.event(now, |quorum| quorum.slack.flush_measured(now.mono_ms, latency_ms));
+        self.event(now, |quorum| quorum.timeout_extension.flush_measured(now.mono_ms, latency_ms));
     }
 
     /// The next effect for the host to execute.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front().or_else(|| {
             let op = self.disk.start()?;
-            self.slack.disk_started(self.clock.now.mono_ms);
+            self.timeout_extension.disk_started(self.clock.now.mono_ms);
             Some(Effect::Disk(op))
         })
     }
@@ -303,7 +303,7 @@ impl Quorum {
             match quorum.state() {
                 _ if quorum.shutdown != Shutdown::NotRequested => return,
                 State::Leader => quorum.become_resigned(),
-                State::Prospective | State::Candidate => quorum.become_unattached(quorum.state),
+                State::Prospective | State::Candidate => quorum.become_unattached(quorum.election_state),
                 State::Unattached | State::Follower | State::Resigned => {}
             }
             let hands_over = quorum.state() == State::Resigned && !quorum.is_only_voter();
@@ -339,7 +339,7 @@ impl Quorum {
         let result = handle(self);
 
         // Once the log has caught up with the one that was lost, the replica takes part in elections normally again.
-        self.lost_end.take_if(|end| *end <= self.log.end());
+        self.log_end_before_loss.take_if(|end| *end <= self.log.end());
         self.expire_requests();
         self.update_wants_to_join();
 
@@ -370,7 +370,7 @@ impl Quorum {
     /// What holds between any two events, whatever peers send and whatever was on disk.
     fn assert_invariants(&self) {
         let (log_end, local) = (self.log.end(), self.config.local);
-        assert!(log_end.epoch <= self.state.epoch, "the log has a batch of a future epoch");
+        assert!(log_end.epoch <= self.election_state.epoch, "the log has a batch of a future epoch");
 
         // applied <= committed <= flushed <= flushing <= log end, and committed <= high watermark <= log end.
         assert!(self.applied_offset <= self.committed_offset, "uncommitted records were applied");
@@ -381,22 +381,24 @@ impl Quorum {
         assert!(self.high_watermark <= log_end.offset, "the high watermark is beyond the log end");
 
         // The role agrees with the persistent state, from which `resume` derives it after a restart.
-        let leader_id = self.state.leader_id;
-        let has_voted_for_itself = self.state.voted.is_some_and(|voted| voted.matches(local));
+        let leader_id = self.election_state.leader_id;
+        let has_voted_for_itself = self.election_state.voted.is_some_and(|voted| voted.matches(local));
         let is_consistent = match self.state() {
             State::Unattached | State::Prospective => true,
             State::Candidate => has_voted_for_itself && leader_id.is_none(),
-            State::Leader => has_voted_for_itself && leader_id == Some(local.id) && log_end.epoch == self.state.epoch,
+            State::Leader => {
+                has_voted_for_itself && leader_id == Some(local.id) && log_end.epoch == self.election_state.epoch
+            }
             State::Resigned => leader_id == Some(local.id),
             State::Follower => leader_id.is_some_and(|id| id != local.id),
         };
-        assert!(is_consistent, "{:?} contradicts {:?}", self.state(), self.state);
+        assert!(is_consistent, "{:?} contradicts {:?}", self.state(), self.election_state);
     }
 
     fn notify_host(&mut self) {
         // This node is announced as the leader only once the host may append.
-        let leader_id = self.state.leader_id.filter(|id| *id != self.config.local.id || self.may_append());
-        let leader = LeaderAndEpoch { leader_id, epoch: self.state.epoch };
+        let leader_id = self.election_state.leader_id.filter(|id| *id != self.config.local.id || self.may_append());
+        let leader = LeaderAndEpoch { leader_id, epoch: self.election_state.epoch };
         if std::mem::replace(&mut self.announced, leader) != leader {
             self.effects.push_back(Effect::Leader(leader));
         }
@@ -405,7 +407,7 @@ impl Quorum {
         let committed_offset = self.high_watermark.min(self.flushed_offset);
         if committed_offset > self.committed_offset {
             self.committed_offset = committed_offset;
-            self.slack.committed();
+            self.timeout_extension.committed();
             self.effects.push_back(Effect::Committed(committed_offset));
         }
 
@@ -437,7 +439,7 @@ impl Quorum {
         let timeouts = self.config.timeouts;
         let timeout_ms =
             if self.state() == State::Unattached { timeouts.discovery_timeout_ms() } else { timeouts.request_ms };
-        let deadline_ms = self.clock.after(timeout_ms + self.slack_ms());
+        let deadline_ms = self.clock.after(timeout_ms + self.timeout_extension_ms());
         let id = self.in_flight.start(purpose, to.clone(), deadline_ms);
         self.effects.push_back(Effect::Send { id, to, request });
     }

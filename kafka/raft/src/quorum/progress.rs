@@ -15,17 +15,17 @@ pub(super) struct Progress {
     /// The latest time at which the leader's log had nothing that the replica lacks now.
     pub(super) caught_up: Option<Now>,
     /// The leader's log end offset at the replica's last Fetch, and the time of that request.
-    offered: Option<(i64, Now)>,
+    last_fetch_leader_end: Option<(i64, Now)>,
 }
 
 impl Progress {
     /// Records a fetch offset. It can decrease, because a static voter can return with an empty disk (KAFKA-12181).
     pub(super) fn acknowledge(&mut self, now: Now, end_offset: i64, leader_end_offset: i64) {
         assert!(end_offset <= leader_end_offset, "a replica acknowledges records that the leader lacks");
-        match self.offered.replace((leader_end_offset, now)) {
+        match self.last_fetch_leader_end.replace((leader_end_offset, now)) {
             _ if end_offset >= leader_end_offset => self.caught_up = Some(now),
             // Under constant appends a replica never reaches the log end. It was caught up as of its previous fetch.
-            Some((offered, then)) if end_offset >= offered => self.caught_up = Some(then),
+            Some((leader_end, then)) if end_offset >= leader_end => self.caught_up = Some(then),
             _ => {}
         }
         self.end_offset = Some(end_offset);

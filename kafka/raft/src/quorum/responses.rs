@@ -57,7 +57,7 @@ impl Quorum {
         match (purpose, response) {
             _ if response.error() != ErrorCode::None => return self.on_error(purpose, from, response.error()),
             (Purpose::Probe, Response::ApiVersions(versions)) => self.on_probed(Some(versions)),
-            (Purpose::OwnEntry, _) => self.on_own_entry_changed(response),
+            (Purpose::UpdateLocalVoter, _) => self.on_local_voter_updated(response),
             _ => return self.on_partition_response(purpose, from, response),
         }
         Ok(())
@@ -67,14 +67,14 @@ impl Quorum {
         let Some((error, leader)) = error_and_leader(response) else { return Err(Alarm::Malformed(from)) };
 
         // A peer in an older epoch knows nothing about the current leader or election.
-        if leader.epoch < self.state.epoch {
+        if leader.epoch < self.election_state.epoch {
             return self.on_error(purpose, from, error);
         }
 
         // Any response can reveal a higher epoch or the leader, even one with an error.
-        let before = (self.state, self.state());
+        let before = (self.election_state, self.state());
         self.observe_leader(leader.epoch, (leader.id >= 0).then_some(leader.id))?;
-        if self.state.leader_id == Some(leader.id) && leader.id != self.config.local.id {
+        if self.election_state.leader_id == Some(leader.id) && leader.id != self.config.local.id {
             if let Some(address) = leader.address {
                 self.leader_endpoints.insert(&self.config.listener, address);
             }
@@ -87,7 +87,7 @@ impl Quorum {
         }
         match (purpose, response) {
             // The request was sent in the previous state, so the rest of its response is obsolete.
-            _ if before != (self.state, self.state()) => {}
+            _ if before != (self.election_state, self.state()) => {}
             _ if error != ErrorCode::None => return self.on_error(purpose, from, error),
             (Purpose::Vote(id), Response::Vote(vote)) => {
                 self.count_vote(id, vote.topics[0].partitions[0].vote_granted.into())
@@ -99,7 +99,7 @@ impl Quorum {
             (Purpose::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_epoch_acknowledged(id),
             // Only a leader serves a fetch, and it names itself to every node but one with its own id (`leader_for`).
             (Purpose::Fetch, _)
-                if self.state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
+                if self.election_state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
             {
                 return Err(Alarm::Twin(from));
             }
@@ -128,10 +128,10 @@ impl Quorum {
             }
             // The leader listens at the address that this node advertises. The peer did not send DUPLICATE_VOTER: that
             // code is substituted here, and in no other alarm, so that the host can recognize this case.
-            (Purpose::OwnEntry, E::InvalidRequest) if is_own_address => {
+            (Purpose::UpdateLocalVoter, E::InvalidRequest) if is_own_address => {
                 return Err(Alarm::Refused(from, E::DuplicateVoter));
             }
-            (Purpose::OwnEntry, E::UnsupportedVersion) => self.on_failure(purpose),
+            (Purpose::UpdateLocalVoter, E::UnsupportedVersion) => self.on_failure(purpose),
             // Retrying does not fix these errors. They need an operator.
             (
                 _,
@@ -151,7 +151,8 @@ impl Quorum {
     /// Backs off. The current state sends the request again once the backoff has expired.
     fn on_failure(&mut self, purpose: Purpose) {
         let timeouts = self.config.timeouts;
-        let backoff_ms = if purpose == Purpose::OwnEntry { timeouts.fetch_ms } else { timeouts.retry_backoff_ms };
+        let backoff_ms =
+            if purpose == Purpose::UpdateLocalVoter { timeouts.fetch_ms } else { timeouts.retry_backoff_ms };
         self.in_flight.back_off(purpose, self.clock.after(backoff_ms));
         match purpose {
             Purpose::Fetch => self.on_fetch_failed(),

@@ -64,16 +64,16 @@ impl Quorum {
     /// Derives the initial state from `quorum-state` and the log.
     pub(super) fn resume(&mut self) {
         let local = self.config.local;
-        if self.log.end().epoch > self.state.epoch {
+        if self.log.end().epoch > self.election_state.epoch {
             // `quorum-state` is missing or older than the log.
             self.enter_epoch(self.log.end().epoch);
-        } else if self.state.leader_id == Some(local.id) {
+        } else if self.election_state.leader_id == Some(local.id) {
             // A leader never resumes its epoch: followers may hold records of it that this disk has lost (KAFKA-10527).
             self.become_resigned();
-        } else if let Some(leader_id) = self.state.leader_id {
+        } else if let Some(leader_id) = self.election_state.leader_id {
             self.leader_endpoints = self.endpoints_of(leader_id);
             self.become_follower_or_unattached();
-        } else if self.state.voted.is_some_and(|voted| voted.matches(local)) && self.can_become_candidate() {
+        } else if self.election_state.voted.is_some_and(|voted| voted.matches(local)) && self.can_become_candidate() {
             // This replica has voted for itself, so it continues its candidacy in the same epoch.
             self.role = Role::Candidate(self.new_election());
         }
@@ -102,21 +102,21 @@ impl Quorum {
 
         (self.voters().contains(local) || is_leaving)
             // It must have refetched the records that it acknowledged and then lost.
-            && self.lost_end.is_none()
+            && self.log_end_before_loss.is_none()
             // It must have the records that other nodes know to be committed.
-            && self.missing_end().is_none()
+            && self.unreplicated_committed_end().is_none()
             // After a forced recovery, the host may first install a newer log.
-            && !self.is_held
+            && !self.is_candidacy_suspended
             // No other process may have this node's identity.
             && !self.abstains()
             // Followers must be able to reach it.
             && (!self.config.endpoints.is_empty() || needs_no_listener)
             && self.shutdown == Shutdown::NotRequested
             // There must be a next epoch.
-            && self.state.epoch < i32::MAX
+            && self.election_state.epoch < i32::MAX
     }
 
-    /// The only place where `state` changes. It discards the in-flight requests, so their responses are ignored. That
+    /// The only place where `election_state` changes. It discards the in-flight requests, so their responses are ignored. That
     /// guarantees that a pre-vote is never counted as a vote, and that a fetch response refers to the current log.
     pub(super) fn transition(&mut self, state: QuorumState, role: Role) {
         self.in_flight.discard_all();
@@ -129,14 +129,14 @@ impl Quorum {
 
     /// Records an epoch and its leader that a peer has reported, without following that leader yet.
     pub(super) fn observe_leader(&mut self, epoch: i32, leader_id: Option<i32>) -> Result<(), Alarm> {
-        if epoch > self.state.epoch {
+        if epoch > self.election_state.epoch {
             self.enter_epoch(epoch);
         }
-        match (leader_id, self.state.leader_id) {
+        match (leader_id, self.election_state.leader_id) {
             (Some(got), Some(expected)) if got != expected => return Err(Alarm::TwoLeaders { epoch, got, expected }),
             // A leader with this node's id that this replica does not remember was this node with a previous disk.
             (Some(id), None) if id != self.config.local.id => {
-                self.become_unattached(QuorumState { leader_id, ..self.state });
+                self.become_unattached(QuorumState { leader_id, ..self.election_state });
                 self.leader_endpoints = self.endpoints_of(id);
             }
             _ => {}
@@ -163,20 +163,23 @@ impl Quorum {
 
     /// Whether another node is the leader of this epoch, and its address is known.
     pub(super) fn can_follow(&self) -> bool {
-        self.state.leader_id.is_some_and(|id| id != self.config.local.id) && self.leader_address().is_some()
+        self.election_state.leader_id.is_some_and(|id| id != self.config.local.id) && self.leader_address().is_some()
     }
 
     pub(super) fn become_follower_or_unattached(&mut self) {
         if self.can_follow() {
-            self.transition(self.state, Role::Follower(Follower::new(self.clock.after(self.config.timeouts.fetch_ms))));
+            self.transition(
+                self.election_state,
+                Role::Follower(Follower::new(self.clock.after(self.config.timeouts.fetch_ms))),
+            );
         } else {
-            self.become_unattached(self.state);
+            self.become_unattached(self.election_state);
         }
     }
 
-    /// Replaces `state` and queues its write. Requests and responses are withheld until that write is durable.
+    /// Replaces `election_state` and queues its write. Requests and responses are withheld until that write is durable.
     fn save(&mut self, state: QuorumState) {
-        let old = std::mem::replace(&mut self.state, state);
+        let old = std::mem::replace(&mut self.election_state, state);
         if state == old {
             return;
         }

@@ -25,7 +25,7 @@ impl Quorum {
     ///
     /// A failed operation is never reported or retried: the host drops the state machine instead.
     pub fn handle_disk(&mut self, now: Now, read: Vec<u8>) {
-        self.slack.disk_finished(now.mono_ms);
+        self.timeout_extension.disk_finished(now.mono_ms);
         self.event(now, |quorum| match quorum.disk.finish() {
             Completion::Nothing => {}
             Completion::Flushed(offset) => quorum.flushed_offset = offset,

@@ -337,11 +337,11 @@ fn a_fast_candidate_backs_off_until_a_slow_voter_has_responded() {
 #[test]
 fn timeouts_are_as_configured_once_the_disk_is_fast_again() {
     let mut cluster = with_short_timeouts();
-    let mut slack_after = |ms| {
+    let mut extension_after = |ms| {
         cluster.on(2, |node, now| {
             node.quorum.handle_flush_latency(now, ms);
-            node.quorum.slack_ms()
+            node.quorum.timeout_extension_ms()
         })
     };
-    assert_eq!([50, 400, 5, 5, 5].map(&mut slack_after), [0, 2_800, 1_200, 400, 0]);
+    assert_eq!([50, 400, 5, 5, 5].map(&mut extension_after), [0, 2_800, 1_200, 400, 0]);
 }

@@ -20,7 +20,7 @@ pub(crate) struct Files {
     pub(crate) log: Vec<Batch>,
     pub(crate) durable_offset: i64,
     /// The end of a log that was lost, until this log is durable up to it.
-    pub(crate) lost_end: OffsetAndEpoch,
+    pub(crate) log_end_before_loss: OffsetAndEpoch,
     pub(crate) snapshots: BTreeMap<OffsetAndEpoch, Vec<u8>>,
     unfinished: Vec<u8>,
     pub(crate) chunk_count: usize,
@@ -56,19 +56,23 @@ impl Files {
 
     /// Only the election state and the acknowledged end are left.
     pub(crate) fn lose_log(&mut self) {
-        *self = Files { state: self.state, lost_end: self.lost_end.max(self.durable_end()), ..Files::default() };
+        *self = Files {
+            state: self.state,
+            log_end_before_loss: self.log_end_before_loss.max(self.durable_end()),
+            ..Files::default()
+        };
     }
 
     pub(crate) fn recover(&self) -> Result<Recovery, StartError> {
         let newest = self.snapshots.last_key_value().map(|(id, bytes)| SnapshotReader::new(*id).read(bytes)?.finish());
         let mut recovery = Recovery::new(self.state, newest.transpose()?.unwrap_or_default(), self.start_offset)?;
         self.log.iter().try_for_each(|batch| recovery.replay(&batch.bytes))?;
-        Ok(recovery.lost_until(self.lost_end))
+        Ok(recovery.with_log_end_before_loss(self.log_end_before_loss))
     }
 
     pub(crate) fn run(&mut self, op: DiskOp) -> Vec<u8> {
-        if self.durable_end() >= self.lost_end {
-            self.lost_end = OffsetAndEpoch::default();
+        if self.durable_end() >= self.log_end_before_loss {
+            self.log_end_before_loss = OffsetAndEpoch::default();
         }
         match op {
             DiskOp::SaveState(text) => self.state = text.parse().unwrap(),

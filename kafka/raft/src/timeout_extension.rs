@@ -1,16 +1,16 @@
-//! Slack: the time by which timeouts are extended while disks are slow. On healthy disks it is zero.
+//! The time by which timeouts are extended while disks are slow. On healthy disks it is zero.
 //!
 //! Every step of an election waits for a flush, here or on a peer. Peers do not report their latency, so a replica uses
 //! its own disk as the estimate. If only the others are slow, its candidacies keep failing, and it backs off instead.
 
 /// The disk latency that the configured timeouts already allow for.
-const COVERED_MS: u64 = 100;
+const TOLERATED_DISK_LATENCY_MS: u64 = 100;
 /// The sequential disk operations in an election. A candidate saves its own state, then a voter saves the epoch and the
 /// vote. One more is the margin.
-const OPERATIONS: u64 = 4;
+const DISK_OPS_PER_ELECTION: u64 = 4;
 /// An operation that rolls or deletes segments takes up to this many times as long as saving the state.
-const LONGEST_RATIO: u64 = 8;
-const SLACK_MS_MAX: u64 = 40_000;
+const SEGMENT_OP_LATENCY_FACTOR: u64 = 8;
+const EXTENSION_MS_MAX: u64 = 40_000;
 /// How long a measurement or a backoff stays in effect.
 const EXPIRY_MS: u64 = 30_000;
 /// This many consecutive candidacies are attributed to split votes, and cause no backoff.
@@ -32,7 +32,7 @@ impl Recent {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Slack {
+pub(crate) struct TimeoutExtension {
     latency: Recent,
     backoff: Recent,
     /// When the outstanding disk operation began.
@@ -41,7 +41,7 @@ pub(crate) struct Slack {
     candidacies: u32,
 }
 
-impl Slack {
+impl TimeoutExtension {
     /// The time to add to a timeout. An outstanding operation already counts, so the first slow flush causes no
     /// election.
     pub(crate) fn ms(&self, now_ms: u64) -> u64 {
@@ -49,15 +49,15 @@ impl Slack {
             return 0;
         }
         let busy_ms = self.busy_since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
-        let excess_ms = self.latency.at(now_ms).max(busy_ms).saturating_sub(COVERED_MS);
-        excess_ms.saturating_mul(OPERATIONS).min(SLACK_MS_MAX).max(self.backoff.at(now_ms))
+        let excess_ms = self.latency.at(now_ms).max(busy_ms).saturating_sub(TOLERATED_DISK_LATENCY_MS);
+        excess_ms.saturating_mul(DISK_OPS_PER_ELECTION).min(EXTENSION_MS_MAX).max(self.backoff.at(now_ms))
     }
 
     /// The time that a leader adds to its check quorum timeout. Followers fetch again only after their flush, which may
     /// be queued behind a snapshot, a segment roll and segment deletions. They all take their snapshots at about the
     /// same offset.
-    pub(crate) fn for_followers_ms(&self, now_ms: u64) -> u64 {
-        self.ms(now_ms) * LONGEST_RATIO / OPERATIONS
+    pub(crate) fn check_quorum_extension_ms(&self, now_ms: u64) -> u64 {
+        self.ms(now_ms) * SEGMENT_OP_LATENCY_FACTOR / DISK_OPS_PER_ELECTION
     }
 
     pub(crate) fn disk_started(&mut self, now_ms: u64) {
@@ -75,11 +75,12 @@ impl Slack {
     /// Records that a flush took `ms`. The estimate rises immediately, and falls by at most half.
     pub(crate) fn flush_measured(&mut self, now_ms: u64, ms: u64) {
         // Saving the state takes two flushes, of the file and of its directory.
-        let (ms, known_ms) = (ms.saturating_mul(2).min(SLACK_MS_MAX / OPERATIONS), self.latency.at(now_ms));
+        let (ms, known_ms) =
+            (ms.saturating_mul(2).min(EXTENSION_MS_MAX / DISK_OPS_PER_ELECTION), self.latency.at(now_ms));
 
         // While the disk is slow enough to explain a long operation, the peers may be in the middle of the same one, so
         // the estimate then decays slowly.
-        if ms >= known_ms || ms <= COVERED_MS.max(known_ms / LONGEST_RATIO) {
+        if ms >= known_ms || ms <= TOLERATED_DISK_LATENCY_MS.max(known_ms / SEGMENT_OP_LATENCY_FACTOR) {
             self.latency = Recent { ms: ms.max(known_ms / 2), recorded_ms: now_ms };
         } else if now_ms >= self.latency.recorded_ms + EXPIRY_MS / 2 {
             self.latency = Recent { ms: ms.max(known_ms * 3 / 4), recorded_ms: now_ms };

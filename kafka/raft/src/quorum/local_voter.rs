@@ -14,7 +14,7 @@ use crate::voters::{KRAFT_VERSIONS, ReplicaKey, Voter};
 
 impl Quorum {
     /// The entry that the voter set should have for this replica.
-    pub(super) fn own_entry(&self) -> Voter {
+    pub(super) fn local_voter(&self) -> Voter {
         Voter { key: self.config.local, endpoints: self.config.endpoints.clone(), kraft_versions: KRAFT_VERSIONS }
     }
 
@@ -37,9 +37,9 @@ impl Quorum {
         }
     }
 
-    pub(super) fn drive_own_entry(&mut self) {
+    pub(super) fn drive_local_voter_update(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
-        if !follower.has_caught_up || self.config.endpoints.is_empty() || !self.may_send(Purpose::OwnEntry) {
+        if !follower.has_caught_up || self.config.endpoints.is_empty() || !self.may_send(Purpose::UpdateLocalVoter) {
             return;
         }
         let request = match self.voters().by_id(self.config.local.id) {
@@ -53,12 +53,12 @@ impl Quorum {
             None => self.add_request(),
         };
         if let Some(to) = self.leader_address() {
-            self.send(Purpose::OwnEntry, to.clone(), request);
+            self.send(Purpose::UpdateLocalVoter, to.clone(), request);
         }
     }
 
-    pub(super) fn on_own_entry_changed(&mut self, response: &Response<'_>) {
-        self.in_flight.back_off(Purpose::OwnEntry, self.clock.after(self.config.timeouts.fetch_ms));
+    pub(super) fn on_local_voter_updated(&mut self, response: &Response<'_>) {
+        self.in_flight.back_off(Purpose::UpdateLocalVoter, self.clock.after(self.config.timeouts.fetch_ms));
         if let (Role::Follower(follower), Response::UpdateRaftVoter(_)) = (&mut self.role, response) {
             follower.has_updated_leader = true;
         }
@@ -67,7 +67,7 @@ impl Quorum {
     fn update_request(&self) -> Request<'static> {
         Request::UpdateRaftVoter(UpdateRaftVoterRequest {
             cluster_id: self.cluster_id(),
-            current_leader_epoch: self.state.epoch,
+            current_leader_epoch: self.election_state.epoch,
             voter_id: self.config.local.id,
             voter_directory_id: self.config.local.directory_id,
             listeners: self.config.endpoints.listed(|name, host, port| update_raft_voter::Listener {

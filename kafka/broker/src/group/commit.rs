@@ -169,7 +169,7 @@ impl Coordinator {
 
         // A region cannot fail over without its baseline.
         let memory = &mut self.fx.offset_memory;
-        let has_room = if group.is_some() { memory.has_reserve(bytes) } else { memory.has_room(bytes) };
+        let has_room = if group.is_some() { memory.fits_hard_limit(bytes) } else { memory.has_room(bytes) };
         if has_room || request.group.as_str() == BASELINE_GROUP {
             return Ok(memory.charge(bytes));
         }

@@ -7,7 +7,7 @@ use super::commit::{CommitReply, Written};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
-use super::memory::{Charge, LongIds, MemberMemory};
+use super::memory::{Charge, LongIdBudget, MemberMemory};
 use super::modern::{DeferredReply, GroupError};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
@@ -157,7 +157,7 @@ pub(crate) struct Effects {
     /// The memory of groups and their offsets.
     pub(crate) offset_memory: Pool,
     /// The memory of long group ids and protocol types.
-    pub(crate) long_ids: LongIds,
+    pub(crate) long_ids: LongIdBudget,
     /// The current metadata, for topics and group configurations.
     pub(crate) image: Arc<MetadataImage>,
     /// Incremented whenever topics change, so that a group can cheaply tell whether it must look at them again.
@@ -178,7 +178,7 @@ impl Effects {
                 settings.member_bytes_max / settings.shards / super::limits::SHARE_MEMORY_DIVISOR,
             ),
             offset_memory: Pool::new(settings.offset_bytes_max),
-            long_ids: LongIds::beside(settings.member_bytes_max / settings.shards),
+            long_ids: LongIdBudget::for_limit(settings.member_bytes_max / settings.shards),
             settings,
             now: Now::default(),
             timers: Timers::default(),

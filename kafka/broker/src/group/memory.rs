@@ -39,18 +39,18 @@ impl MemberMemory {
 /// The budget for long group ids, protocol types or transactional ids, which outlive their clients. Short ones are not
 /// charged, so a client that uses the budget up locks out no ordinary one.
 #[derive(Debug)]
-pub(crate) struct LongIds(MemberMemory);
+pub(crate) struct LongIdBudget(MemberMemory);
 
-impl Default for LongIds {
+impl Default for LongIdBudget {
     fn default() -> Self {
-        LongIds(MemberMemory::new(LONG_IDS_BYTES_MAX))
+        LongIdBudget(MemberMemory::new(LONG_IDS_BYTES_MAX))
     }
 }
 
-impl LongIds {
+impl LongIdBudget {
     /// The budget for a coordinator whose shard has `share_bytes` of a memory limit.
-    pub(crate) fn beside(share_bytes: usize) -> Self {
-        LongIds(MemberMemory::new((share_bytes / LONG_IDS_DIVISOR).min(LONG_IDS_BYTES_MAX)))
+    pub(crate) fn for_limit(share_bytes: usize) -> Self {
+        LongIdBudget(MemberMemory::new((share_bytes / LONG_IDS_DIVISOR).min(LONG_IDS_BYTES_MAX)))
     }
 
     pub(crate) fn has_room_for(&self, id: &str) -> bool {

@@ -126,8 +126,9 @@ impl Offsets {
                 bytes += OFFSET_TOPIC_BYTES;
             }
 
-            let is_contested = |slot: &Slot| producer_id.is_some_and(|id| slot.staged.iter().any(|(of, _)| *of != id));
-            bytes += match slots.and_then(|slots| slots.get(&at.partition)).filter(|slot| !is_contested(slot)) {
+            let is_in_takeover_grace =
+                |slot: &Slot| producer_id.is_some_and(|id| slot.staged.iter().any(|(of, _)| *of != id));
+            bytes += match slots.and_then(|slots| slots.get(&at.partition)).filter(|slot| !is_in_takeover_grace(slot)) {
                 Some(slot) => {
                     committed.extra_bytes().saturating_sub(slot.durable.as_ref().map_or(0, Committed::extra_bytes))
                 }

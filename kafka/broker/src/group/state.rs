@@ -6,7 +6,7 @@ use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
 use super::effects::{Continuation, Pending};
 use super::ids::{GroupId, Incarnation, InstanceId, MemberId};
-use super::memory::{Charge, LongIds, MemberMemory};
+use super::memory::{Charge, LongIdBudget, MemberMemory};
 use super::modern::ModernGroup;
 use super::offsets::Offsets;
 use crate::memory::Pool;
@@ -44,7 +44,7 @@ pub(crate) enum GroupKind {
 
 impl Group {
     /// A group without members and offsets.
-    pub(crate) fn new(id: GroupId, incarnation: Incarnation, partition: i32, long_ids: &LongIds) -> Self {
+    pub(crate) fn new(id: GroupId, incarnation: Incarnation, partition: i32, long_ids: &LongIdBudget) -> Self {
         Self {
             _id_charge: long_ids.charge(id.as_str()),
             offsets: Offsets::new(&id),

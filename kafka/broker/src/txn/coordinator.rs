@@ -18,7 +18,7 @@ use crate::Now;
 use crate::controller::producer_ids::Block;
 use crate::coordinator::Load;
 use crate::group::effects::append_error;
-use crate::group::memory::{Charge, LongIds};
+use crate::group::memory::{Charge, LongIdBudget};
 use crate::group::offsets::TopicPartition;
 use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::hash;
@@ -92,13 +92,19 @@ pub(super) struct Entry {
     _id_charge: Charge,
     charge: Charge,
     /// The partitions' part of `charge`.
-    open_charge: Charge,
+    partition_charge: Charge,
 }
 
 impl Entry {
-    fn new(id: &str, partition: i32, durable: Option<Transaction>, pools: [&Pool; 2], long_ids: &LongIds) -> Box<Self> {
+    fn new(
+        id: &str,
+        partition: i32,
+        durable: Option<Transaction>,
+        pools: [&Pool; 2],
+        long_ids: &LongIdBudget,
+    ) -> Box<Self> {
         let (writes, _id_charge) = (VecDeque::new(), long_ids.charge(id));
-        let [charge, open_charge] = pools.map(|pool| pool.charge(0));
+        let [charge, partition_charge] = pools.map(|pool| pool.charge(0));
         let mut entry = Box::new(Entry {
             partition,
             durable,
@@ -107,7 +113,7 @@ impl Entry {
             pending_markers: None,
             _id_charge,
             charge,
-            open_charge,
+            partition_charge,
         });
         entry.recharge(id);
         entry
@@ -118,8 +124,8 @@ impl Entry {
         let states = self.durable.iter().chain(self.writes.iter().filter_map(|write| write.state.as_ref()));
         let (largest, total) =
             states.map(|it| it.partitions.len()).fold((0, 0), |(largest, total), len| (len.max(largest), total + len));
-        self.open_charge.resize(largest * PARTITION_BYTES + (total - largest) * PARTITION_COPY_BYTES);
-        self.charge.resize(ID_BYTES + id.len() + self.open_charge.bytes());
+        self.partition_charge.resize(largest * PARTITION_BYTES + (total - largest) * PARTITION_COPY_BYTES);
+        self.charge.resize(ID_BYTES + id.len() + self.partition_charge.bytes());
     }
 
     /// The state against which requests are evaluated. It may not be durable yet.
@@ -134,7 +140,7 @@ impl Entry {
 
 /// A request, with the time until which it may wait for the previous transaction to complete, or for producer ids.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct PendingTxnRequest {
     pub(super) reply_to: ReplyTo,
     request: TxnRequest,
     pub(super) until_ms: u64,
@@ -156,19 +162,21 @@ pub(crate) struct TxnCoordinator {
     pub(super) partitions: BTreeMap<i32, Load>,
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
-    pub(super) long_ids: LongIds,
+    pub(super) long_ids: LongIdBudget,
     /// The shard's share of `transaction.state.bytes.max`.
     pub(crate) memory: Pool,
     /// Counts the partitions' part of `memory`.
-    pub(super) open_memory: Pool,
+    pub(super) partition_memory: Pool,
     /// The waiting requests of each id, in order of arrival.
-    pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
+    pub(super) held: BTreeMap<TxnId, VecDeque<PendingTxnRequest>>,
     /// The deadline of each held request, in monotonic milliseconds.
     pub(super) hold_timers: BTreeSet<(u64, TxnId)>,
     /// When each id's failed markers or completion are retried, in monotonic milliseconds.
     pub(super) retry_timers: BTreeSet<(u64, TxnId)>,
-    /// The next scan for timed-out transactions, and the next for expired ids, in monotonic milliseconds.
-    pub(super) sweeps_ms: (u64, u64),
+    /// The next scan for timed-out transactions, in monotonic milliseconds.
+    pub(super) next_abort_scan_ms: u64,
+    /// The next scan for expired ids, in monotonic milliseconds.
+    pub(super) next_expiration_scan_ms: u64,
     /// The producer ids that are left to assign.
     pub(crate) producer_ids: Block,
     /// A request for a block of producer ids is in flight.
@@ -214,7 +222,7 @@ impl TxnCoordinator {
                     Some((id, None)) => drop(self.entries.remove(&id)),
                     Some((id, durable)) => {
                         let entry =
-                            Entry::new(&id, partition, durable, [&self.memory, &self.open_memory], &self.long_ids);
+                            Entry::new(&id, partition, durable, [&self.memory, &self.partition_memory], &self.long_ids);
                         self.entries.insert(id, entry);
                     }
                     None => {}
@@ -289,7 +297,7 @@ impl TxnCoordinator {
                 Err(ErrorCode::InvalidRequest)
             }
             TxnQuery::Request(id, request) => {
-                return self.serve(&id, Held { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
+                return self.serve(&id, PendingTxnRequest { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
             }
             TxnQuery::Describe(id) => self.partition_for(&id).and_then(|_| {
                 let txn = self.entries.get(&id).and_then(|entry| match (&entry.durable, &entry.pending_markers) {
@@ -322,7 +330,7 @@ impl TxnCoordinator {
 
     /// Evaluates a request against the id's newest state. The request then fails, is held, or gets its response once
     /// that state is durable.
-    fn serve(&mut self, id: &TxnId, pending: Held) {
+    fn serve(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         if let Err(code) = self.partition_for(id).and_then(|_| self.admit(id, &pending.request)) {
             return self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, Err(code)));
         }
@@ -355,9 +363,13 @@ impl TxnCoordinator {
                 // coordinator. Rewriting the record proves leadership, because a zombie cannot commit it. Two responses
                 // are exempt: that a partition is in the ongoing transaction, which is too frequent, and an invalid
                 // timeout, which does not depend on the state.
-                let is_routine = matches!(&response, Ok(TxnOutcome::Missing(missing)) if missing.is_empty())
+                let skips_leadership_check = matches!(response, Ok(TxnOutcome::Added))
+                    || matches!(&response, Ok(TxnOutcome::Verified { missing }) if missing.is_empty())
                     || response == Err(ErrorCode::InvalidTransactionTimeout);
-                if self.settings.may_be_zombie && !is_routine && !marks::planted!("coordinator: refuse from memory") {
+                if self.settings.may_be_zombie
+                    && !skips_leadership_check
+                    && !marks::planted!("coordinator: refuse from memory")
+                {
                     self.write(id, txn.cloned());
                 }
                 response
@@ -403,7 +415,7 @@ impl TxnCoordinator {
     }
 
     /// Makes a request wait, or fails it if too many wait for this id.
-    fn hold(&mut self, id: &TxnId, pending: Held) {
+    fn hold(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         let held = self.held.entry(id.clone()).or_default();
         if held.len() >= HELD_MAX {
             return self
@@ -426,7 +438,7 @@ impl TxnCoordinator {
         self.outputs.extend(held.into_iter().map(|pending| TxnOutput::QueryResult(pending.reply_to, Err(code))));
     }
 
-    fn take_held(&mut self, id: &TxnId) -> VecDeque<Held> {
+    fn take_held(&mut self, id: &TxnId) -> VecDeque<PendingTxnRequest> {
         let held = self.held.remove(id).unwrap_or_default();
         for pending in &held {
             self.hold_timers.remove(&(pending.until_ms, id.clone()));
@@ -474,7 +486,7 @@ impl TxnCoordinator {
         let entry = self
             .entries
             .entry(id.clone())
-            .or_insert_with(|| Entry::new(id, partition, None, [&self.memory, &self.open_memory], &self.long_ids));
+            .or_insert_with(|| Entry::new(id, partition, None, [&self.memory, &self.partition_memory], &self.long_ids));
         assert_transition(entry.newest(), state.as_ref());
 
         // The timeout runs from the transaction's first partition. Adding more does not extend it.

@@ -45,7 +45,7 @@ pub(super) fn decide(txn: Option<&Transaction>, request: &TxnRequest, context: &
             let missing = partitions
                 .iter()
                 .filter(|topic_partition| txn.state != State::Ongoing || !txn.partitions.contains(topic_partition));
-            Decision::Respond(Ok(TxnOutcome::Missing(missing.cloned().collect_set())))
+            Decision::Respond(Ok(TxnOutcome::Verified { missing: missing.cloned().collect_set() }))
         }),
         (&TxnRequest::End { producer, is_commit, version }, Some(txn)) => {
             end(txn, producer, is_commit, version, context)
@@ -114,7 +114,7 @@ fn init(
 fn add(txn: &Transaction, partitions: &[TopicPartition], version: i16, now_ms: i64) -> Decision {
     let is_ongoing = txn.state == State::Ongoing;
     if is_ongoing && partitions.iter().all(|topic_partition| txn.partitions.contains(topic_partition)) {
-        return Decision::Respond(Ok(TxnOutcome::Missing(Default::default())));
+        return Decision::Respond(Ok(TxnOutcome::Added));
     }
     let next = Transaction {
         last_epoch: -1,
@@ -125,7 +125,7 @@ fn add(txn: &Transaction, partitions: &[TopicPartition], version: i16, now_ms: i
         version,
         ..*txn
     };
-    Decision::Write(next, TxnOutcome::Missing(Default::default()))
+    Decision::Write(next, TxnOutcome::Added)
 }
 
 /// EndTxn. The response is sent once the prepare record is durable, without waiting for the markers.

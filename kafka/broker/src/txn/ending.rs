@@ -132,11 +132,11 @@ impl TxnCoordinator {
 
     /// When [`TxnCoordinator::handle_timers`] is next due, in monotonic milliseconds.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
-        let sweep_ms = (!self.entries.is_empty()).then_some(self.sweeps_ms.0.min(self.sweeps_ms.1));
+        let scan_ms = (!self.entries.is_empty()).then_some(self.next_abort_scan_ms.min(self.next_expiration_scan_ms));
         let timers = self.hold_timers.first().into_iter().chain(self.retry_timers.first());
         timers
             .map(|(ms, _)| *ms)
-            .chain(sweep_ms)
+            .chain(scan_ms)
             .chain(self.deferred.front().map(|(ms, _)| *ms))
             .chain(self.append_deadlines.values().next().copied())
             .min()
@@ -176,12 +176,12 @@ impl TxnCoordinator {
         }
 
         // As in Kafka, timeouts and expiration are periodic scans, and not a timer for each id.
-        if self.sweeps_ms.0 <= now.mono_ms {
-            self.sweeps_ms.0 = now.mono_ms + self.settings.abort_interval_ms;
+        if self.next_abort_scan_ms <= now.mono_ms {
+            self.next_abort_scan_ms = now.mono_ms + self.settings.abort_interval_ms;
             self.abort_timed_out();
         }
-        if self.sweeps_ms.1 <= now.mono_ms {
-            self.sweeps_ms.1 = now.mono_ms + self.settings.expiration_interval_ms;
+        if self.next_expiration_scan_ms <= now.mono_ms {
+            self.next_expiration_scan_ms = now.mono_ms + self.settings.expiration_interval_ms;
             if !self.settings.is_expiry_suspended {
                 self.expire_idle_ids();
             }
@@ -192,7 +192,7 @@ impl TxnCoordinator {
     /// last records.
     pub(crate) fn apply_read_only(&mut self, is_read_only: bool) {
         if !std::mem::replace(&mut self.settings.is_read_only, is_read_only) && is_read_only {
-            self.sweeps_ms.0 = 0;
+            self.next_abort_scan_ms = 0;
         }
     }
 

@@ -11,7 +11,7 @@ pub(crate) const PARTITION_COPY_BYTES: usize = 64;
 
 /// A quarter of the memory limit is reserved for the partitions in transactions, and new ids cannot use it. Ids last
 /// for days, and must not starve the transactions of existing ids.
-pub(crate) const OPEN_MEMORY_DIVISOR: usize = 4;
+pub(crate) const PARTITION_MEMORY_DIVISOR: usize = 4;
 
 /// A record's key stores the id's length in 16 bits.
 pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;
@@ -45,4 +45,4 @@ const _: () = assert!(HOLD_MS + WRITE_WAIT_MS < CALL_MS, "a verification may be 
 /// How long a Kafka broker is given to notice that it is no longer the coordinator. Until then it would reject a commit
 /// based on its stale state, which is fatal to the producer. So no partition is added to a transaction during this
 /// time.
-pub(crate) const KAFKA_RESIGNS_MS: u64 = 1_000;
+pub(crate) const TAKEOVER_GRACE_MS: u64 = 1_000;

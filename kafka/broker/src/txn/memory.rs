@@ -1,7 +1,7 @@
 //! Admits transactional ids and their partitions within `transaction.state.bytes.max`.
 
 use super::coordinator::TxnCoordinator;
-use super::limits::{ID_BYTES, OPEN_MEMORY_DIVISOR, PARTITION_BYTES};
+use super::limits::{ID_BYTES, PARTITION_BYTES, PARTITION_MEMORY_DIVISOR};
 use super::query::TxnRequest;
 use crate::memory::MemoryLimit;
 use protocol::ErrorCode;
@@ -13,7 +13,7 @@ impl TxnCoordinator {
     /// message, and librdkafka retries every code that is not about authorization, fencing or the timeout
     /// (`rd_kafka_idemp_check_error`).
     pub(super) fn admit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
-        let bytes = ID_BYTES + id.len() + self.memory.max() / OPEN_MEMORY_DIVISOR;
+        let bytes = ID_BYTES + id.len() + self.memory.max() / PARTITION_MEMORY_DIVISOR;
         let is_short_enough = self.long_ids.has_room_for(id);
         if (is_short_enough && self.memory.has_room(bytes)) || self.entries.contains_key(id) {
             return Ok(());
@@ -21,7 +21,7 @@ impl TxnCoordinator {
 
         self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, "a new transactional id was refused");
 
-        let ids_bytes = self.memory.used().saturating_sub(self.open_memory.used());
+        let ids_bytes = self.memory.used().saturating_sub(self.partition_memory.used());
         let fits_once_transactions_end = is_short_enough && ids_bytes + bytes <= self.memory.max();
         Err(match request {
             TxnRequest::Init { .. } if !fits_once_transactions_end => ErrorCode::TransactionalIdAuthorizationFailed,
@@ -32,6 +32,7 @@ impl TxnCoordinator {
     /// Loaded ids may exceed the limit for days, so a share of it is always available to partitions.
     pub(super) fn has_room_for_partitions(&self, count: usize) -> bool {
         let bytes = count * PARTITION_BYTES;
-        self.memory.has_room(bytes) || self.open_memory.used() + bytes <= self.memory.max() / OPEN_MEMORY_DIVISOR
+        self.memory.has_room(bytes)
+            || self.partition_memory.used() + bytes <= self.memory.max() / PARTITION_MEMORY_DIVISOR
     }
 }

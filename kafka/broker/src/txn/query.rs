@@ -56,8 +56,10 @@ pub(crate) type TxnResult = Result<TxnOutcome, ErrorCode>;
 pub(crate) enum TxnOutcome {
     /// The producer id and epoch to use from now on.
     Producer(i64, i16),
-    /// The requested partitions that are not in the transaction.
-    Missing(BTreeSet<TopicPartition>),
+    /// All requested partitions are now in the transaction.
+    Added,
+    /// The result of a verification. `missing` has the requested partitions that are not in the transaction.
+    Verified { missing: BTreeSet<TopicPartition> },
     /// The transactions that were described or listed.
     Transactions(Vec<(TxnId, Transaction)>),
 }
@@ -66,7 +68,7 @@ impl TxnOutcome {
     /// One partition's share of the result of a [`TxnRequest::Add`] or [`TxnRequest::Verify`].
     pub(crate) fn of_partition(result: &TxnResult, topic: &str, partition: i32) -> Result<(), ErrorCode> {
         match result {
-            Ok(TxnOutcome::Missing(missing))
+            Ok(TxnOutcome::Verified { missing })
                 if !missing.is_empty() && missing.contains(&TopicPartition { topic: topic.into(), partition }) =>
             {
                 Err(ErrorCode::TransactionAbortable)

@@ -2,12 +2,12 @@
 //! interface.
 
 use super::coordinator::{Markers, TxnCoordinator};
-use super::limits::KAFKA_RESIGNS_MS;
+use super::limits::TAKEOVER_GRACE_MS;
 use super::query::{TxnQuery, TxnRequest};
 use super::settings::TxnSettings;
 use crate::BrokerSettings;
 use crate::coordinator::Coordinator;
-use crate::group::memory::LongIds;
+use crate::group::memory::LongIdBudget;
 use crate::group::offsets::TopicPartition;
 use crate::io::Now;
 use crate::memory::{MemoryLimit, Pool};
@@ -39,19 +39,19 @@ pub(crate) struct Transactions {
 
     /// The partitions of `__transaction_state` that were taken over from a running Kafka broker, and until when that
     /// broker may still act as their coordinator, in monotonic milliseconds.
-    contested: HashMap<i32, u64>,
+    takeover_grace_until_ms: HashMap<i32, u64>,
 }
 
 impl Transactions {
     pub(crate) fn new(settings: &BrokerSettings, shards: u16) -> Self {
         let mut coordinator = TxnCoordinator::new(TxnSettings::of(settings));
         coordinator.memory = Pool::new(MemoryLimit::Transactions.of_shard(&settings.statics, shards));
-        coordinator.long_ids = LongIds::beside(coordinator.memory.max());
+        coordinator.long_ids = LongIdBudget::for_limit(coordinator.memory.max());
         Transactions {
             coordinator,
             verifications: Vec::new(),
             local_markers: FxHashMap::default(),
-            contested: HashMap::new(),
+            takeover_grace_until_ms: HashMap::new(),
         }
     }
 
@@ -67,7 +67,7 @@ impl Transactions {
             image.topic(&topic_partition.topic).and_then(|topic| topic.partition(topic_partition.partition)).is_none()
         };
         let is_behind = match &query {
-            TxnQuery::Request(id, TxnRequest::Add { .. }) if self.is_contested(now, image, id) => true,
+            TxnQuery::Request(id, TxnRequest::Add { .. }) if self.is_in_takeover_grace(now, image, id) => true,
             // A partition that is missing from the metadata would be treated as deleted, and get no marker.
             TxnQuery::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
                 partitions.iter().any(is_unknown)
@@ -145,30 +145,29 @@ impl Transactions {
     }
 
     /// Records the partitions that this broker has taken over from a running Kafka broker since the image `old`.
-    fn note_contested(&mut self, now: Now, image: &MetadataImage, old: &MetadataImage) {
+    fn start_takeover_grace(&mut self, now: Now, image: &MetadataImage, old: &MetadataImage) {
         let (node_id, name) = (image.settings().node_id, Coordinated::Transactions.topic());
         let Some((before, after)) = old.topic(name).zip(image.topic(name)) else { return };
         for (before, after) in before.partitions.iter().zip(after.partitions.iter()) {
             let is_running = || image.members().brokers.get(&before.leader).is_some_and(|broker| !broker.fenced);
             if after.leader == node_id && before.leader != node_id && is_running() && !image.is_ringlog(before.leader) {
-                self.contested.insert(after.partition_id, now.mono_ms + KAFKA_RESIGNS_MS);
+                self.takeover_grace_until_ms.insert(after.partition_id, now.mono_ms + TAKEOVER_GRACE_MS);
             }
         }
     }
 
-    fn is_contested(&self, now: Now, image: &MetadataImage, id: &str) -> bool {
-        let contested = &self.contested;
-        !contested.is_empty()
+    fn is_in_takeover_grace(&self, now: Now, image: &MetadataImage, id: &str) -> bool {
+        !self.takeover_grace_until_ms.is_empty()
             && Coordinated::Transactions
                 .home(image, id)
-                .and_then(|home| contested.get(&home.partition_id))
+                .and_then(|home| self.takeover_grace_until_ms.get(&home.partition_id))
                 .is_some_and(|until_ms| now.mono_ms < *until_ms)
     }
 }
 
 impl Coordinator for Transactions {
     fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
-        self.note_contested(now, new, old);
+        self.start_takeover_grace(now, new, old);
         let coordinator = &mut self.coordinator;
         coordinator.partition_count = Coordinated::Transactions.partition_count(new);
         coordinator.settings.feature_level = new.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);

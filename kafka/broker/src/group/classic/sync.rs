@@ -149,7 +149,7 @@ impl ClassicGroup {
         // An assignment that averages at most `MEMBER_OVERHEAD_BYTES` per member is always accepted, so that the group
         // can rebalance even at the memory limit. Each member is already charged that much, which bounds the excess.
         let is_small = before + more <= self.members.len() * MEMBER_OVERHEAD_BYTES;
-        if !is_small && !fx.memory.pool.has_reserve(more) {
+        if !is_small && !fx.memory.pool.fits_hard_limit(more) {
             let error = fx.refuse_for_memory(&self.id);
 
             // Clients raise this error to the application, so only the leader gets it. The others rejoin.

@@ -137,6 +137,6 @@ impl ConsumerGroup {
 
     fn has_room_for(&self, fx: &Effects, topics: &BTreeMap<Uuid, i32>) -> bool {
         let bytes = assignment_bytes(topics.values().copied(), self.members.len());
-        fx.memory.pool.has_reserve(bytes.saturating_sub(self.reservation.bytes))
+        fx.memory.pool.fits_hard_limit(bytes.saturating_sub(self.reservation.bytes))
     }
 }

@@ -75,7 +75,7 @@ impl ClassicGroup {
             // owner.
             let assigned = partitions::collect(partitions::iter(&assigned).filter(|at| !state.owners.contains_key(at)));
             let count = state.owners.len() + partitions::iter(&assigned).count();
-            if !fx.memory.pool.has_reserve(count * ASSIGNED_PARTITION_BYTES) {
+            if !fx.memory.pool.fits_hard_limit(count * ASSIGNED_PARTITION_BYTES) {
                 return Err(fx.out_of_member_memory(&self.id));
             }
             state.put_metadata(id, metadata);

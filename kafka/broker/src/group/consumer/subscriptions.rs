@@ -89,7 +89,7 @@ impl ConsumerGroup {
         };
         let Some(topics) = matching_topics(&step.fx.image, &pattern, self.principal.as_deref()) else { return };
         let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
-        if !step.fx.memory.pool.has_reserve(more * MATCHED_TOPIC_BYTES) {
+        if !step.fx.memory.pool.fits_hard_limit(more * MATCHED_TOPIC_BYTES) {
             let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
             return step.fx.memory.pool.warn(step.fx.now.mono_ms, MemoryLimit::Members, consequence);
         }

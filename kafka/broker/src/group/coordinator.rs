@@ -98,7 +98,7 @@ impl Coordinator {
     /// Switches to a new metadata image, for its topics and configurations.
     pub(crate) fn set_image(&mut self, image: Arc<MetadataImage>) {
         if !self.fx.image.has_same_topics(&image) {
-            self.fx.topics_changes += 1;
+            self.fx.topics_version += 1;
         }
         if let Some(topic) = image.topic(OFFSETS_TOPIC) {
             self.fx.settings.batch_bytes_max = usize::try_from(topic.settings.max_message_bytes).unwrap_or(0);
@@ -221,7 +221,7 @@ impl Coordinator {
             Continuation::Modern { deferred } => {
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
                 if let Some(Group { kind: GroupKind::Modern(state), .. }) = group {
-                    state.journal().on_stored(&id, token, result);
+                    state.persistence().on_stored(&id, token, result);
                 }
                 deferred.into_iter().for_each(|deferred| deferred.complete(&mut self.fx, result));
             }

@@ -124,7 +124,7 @@ impl Coordinator {
     /// Handles OffsetDelete. The response waits until any tombstones are durable.
     pub(crate) fn delete_offsets(&mut self, now: Now, to: RequestTicket, id: &GroupId, topics: Vec<OffsetDeleteTopic>) {
         self.fx.now = now;
-        let checked = self.check_named_and_active(id);
+        let checked = self.check_group_id_and_active(id);
         let group = self.groups.get(id).ok_or(ErrorCode::GroupIdNotFound);
         let group = checked.and(group).and_then(Group::check_offset_delete);
         let group = match group {
@@ -195,9 +195,9 @@ impl Group {
     fn split_offset_delete(&self, mut topics: Vec<OffsetDeleteTopic>) -> (OffsetDeleteReply, Vec<TopicPartition>) {
         let mut removed = Vec::new();
         for topic in &mut topics {
-            let is_read = self.reads(&topic.name);
+            let is_subscribed = self.is_subscribed_to(&topic.name);
             for (partition, error) in topic.partitions.iter_mut().filter(|(_, e)| *e == ErrorCode::None) {
-                if is_read {
+                if is_subscribed {
                     *error = ErrorCode::GroupSubscribedToTopic;
                 } else if self.offsets.holds(&topic.name, *partition) {
                     removed.push(TopicPartition { topic: topic.name.clone(), partition: *partition });

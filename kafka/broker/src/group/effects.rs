@@ -161,7 +161,7 @@ pub(crate) struct Effects {
     /// The current metadata, for topics and group configurations.
     pub(crate) image: Arc<MetadataImage>,
     /// Incremented whenever topics change, so that a group can cheaply tell whether it must look at them again.
-    pub(crate) topics_changes: u64,
+    pub(crate) topics_version: u64,
     out: VecDeque<GroupOutput>,
     pending: HashMap<AppendToken, Pending>,
     /// Appends that exceed the maximum batch size, and have yet to be failed.
@@ -184,7 +184,7 @@ impl Effects {
             timers: Timers::default(),
             ids: MemberIds::new(seed),
             image: Arc::default(),
-            topics_changes: 0,
+            topics_version: 0,
             out: VecDeque::new(),
             pending: HashMap::new(),
             oversized: VecDeque::new(),
@@ -269,7 +269,7 @@ impl Effects {
 
     /// The effective value of a numeric group config such as `streams.session.timeout.ms`: the group's override or the
     /// broker's dynamic default, within the broker's bounds, or else the broker's static value.
-    pub(crate) fn group_number(&self, group: &GroupId, name: &str) -> u64 {
+    pub(crate) fn group_config_u64(&self, group: &GroupId, name: &str) -> u64 {
         let Some(key) = config::group::find(name) else { unreachable!("{name} is not a group config") };
         let layers = self.image.layers();
         let bound = |bound: config::group::Bound| layers.broker_parsed::<u64>(bound?.0);
@@ -282,7 +282,7 @@ impl Effects {
     }
 
     /// The effective value of a group config that is not a number.
-    pub(crate) fn group_text(&self, group: &GroupId, name: &str) -> Cow<'_, str> {
+    pub(crate) fn group_config_str(&self, group: &GroupId, name: &str) -> Cow<'_, str> {
         let Some(key) = config::group::find(name) else { unreachable!("{name} is not a group config") };
         key.value(self.image.layers(), self.image.group_configs(group.as_str())).0
     }

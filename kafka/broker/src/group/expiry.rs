@@ -67,7 +67,7 @@ impl Group {
             (Some(expires_ms), Some(_)) => wall_ms >= expires_ms,
             (None, Some(from_ms)) => wall_ms.saturating_sub(from_ms) >= retention_ms,
         };
-        self.offsets.settled_if(|topic, committed| is_expired(committed) && !self.reads(topic))
+        self.offsets.settled_if(|topic, committed| is_expired(committed) && !self.is_subscribed_to(topic))
     }
 }
 

@@ -52,7 +52,7 @@ impl Coordinator {
     }
 
     /// Like [`Coordinator::check_active`], for membership requests, which need a non-empty group id.
-    pub(crate) fn check_named_and_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
+    pub(crate) fn check_group_id_and_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
         if group.as_str().is_empty() { Err(ErrorCode::InvalidGroupId) } else { self.check_active(group) }
     }
 }

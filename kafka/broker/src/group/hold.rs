@@ -158,7 +158,7 @@ impl Coordinator {
         let limit_ms = self
             .hold_limit_ms(request.heartbeat_wait, &ids)
             .filter(|_| request.heartbeat_wait == HeartbeatWait::Both)?;
-        let session_ms = self.fx.group_number(&request.group, "consumer.session.timeout.ms");
+        let session_ms = self.fx.group_config_u64(&request.group, "consumer.session.timeout.ms");
         let state = self.groups.get(&request.group)?.consumer()?;
         state.members.get(&request.member).filter(|member| member.state != MemberState::Unrevoked)?;
         let hold = self.holds.member_mut(&request.group, &request.member);

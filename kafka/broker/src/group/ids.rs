@@ -105,7 +105,7 @@ impl MemberIds {
     }
 
     /// A UUID in Kafka's base64 form, for a member of a consumer group that did not choose its own id.
-    pub(crate) fn next_bare(&mut self) -> MemberId {
+    pub(crate) fn next_uuid(&mut self) -> MemberId {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&self.word().to_be_bytes());
         bytes[8..].copy_from_slice(&self.word().to_be_bytes());

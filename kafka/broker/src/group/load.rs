@@ -4,7 +4,7 @@ use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
 use super::coordinator::Coordinator;
 use super::ids::GroupId;
-use super::modern::{Journal, cancel_timers};
+use super::modern::{PersistenceState, cancel_timers};
 use super::records::{self, DecodedRecord};
 use super::share::state::ShareGroup;
 use super::state::{Group, GroupKind};
@@ -81,7 +81,7 @@ impl Coordinator {
                 GroupKind::OffsetsOnly => {}
                 GroupKind::Classic(classic) => classic.finish_replay(&mut self.fx),
                 GroupKind::Modern(state) => {
-                    *state.journal() = Journal::default();
+                    *state.persistence() = PersistenceState::default();
                     state.finish_replay(&mut self.fx, &group.id);
                 }
             }

@@ -137,11 +137,11 @@ impl Group {
     }
 
     /// Whether any member subscribes to the topic.
-    pub(crate) fn reads(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.kind {
             GroupKind::OffsetsOnly => false,
-            GroupKind::Classic(classic) => classic.reads(topic),
-            GroupKind::Modern(state) => state.reads(topic),
+            GroupKind::Classic(classic) => classic.is_subscribed_to(topic),
+            GroupKind::Modern(state) => state.is_subscribed_to(topic),
         }
     }
 

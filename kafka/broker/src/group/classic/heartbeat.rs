@@ -41,7 +41,7 @@ impl Coordinator {
 
     /// The result of a heartbeat in the group's current state. It does not restart the session.
     pub(in crate::group) fn check_heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
-        match self.check_named_and_active(&request.group) {
+        match self.check_group_id_and_active(&request.group) {
             // The member cannot be validated yet, and an error would only cause a needless rebalance.
             Err(ErrorCode::CoordinatorLoadInProgress) => return Ok(()),
             other => other?,

@@ -237,7 +237,7 @@ impl ClassicGroup {
         match &self.state {
             State::Empty => true,
             State::PreparingRebalance { .. } => {
-                self.members.get(id).is_some_and(Member::awaits_join) || self.joined_count() < members_max
+                self.members.get(id).is_some_and(Member::has_joined) || self.joined_count() < members_max
             }
             State::CompletingRebalance { .. } | State::Stable(_) => {
                 self.members.contains_key(id) || self.members.len() < members_max

@@ -29,7 +29,7 @@ impl Coordinator {
         leaving: &[MemberIdentity],
     ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
         self.fx.now = now;
-        self.check_named_and_active(group)?;
+        self.check_group_id_and_active(group)?;
         self.holds.mark_changed(group);
         let Some(group) = self.groups.get_mut(group) else {
             return Ok(vec![Err(ErrorCode::UnknownMemberId); leaving.len()]);

@@ -78,7 +78,7 @@ impl Member {
     }
 
     /// Whether it has joined in the current join phase, and waits for the response.
-    pub(crate) fn awaits_join(&self) -> bool {
+    pub(crate) fn has_joined(&self) -> bool {
         matches!(self.awaiting, Awaiting::Join(_))
     }
 

@@ -89,7 +89,7 @@ impl ClassicGroup {
 
         // Dynamic members that have not rejoined are removed. Static members stay until their session expires
         // (KIP-345).
-        let late = self.members.iter().filter(|(_, m)| !m.awaits_join() && m.instance.is_none());
+        let late = self.members.iter().filter(|(_, m)| !m.has_joined() && m.instance.is_none());
         for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.remove(&id);
             fx.timers.cancel(Timer::Session(self.id.clone(), id));
@@ -109,9 +109,9 @@ impl ClassicGroup {
     /// Ensures that the leader is a member that has joined, and keeps the current one if possible. Returns false if no
     /// member has joined.
     fn elect_joined_leader(&mut self) -> bool {
-        let joined = |m: Option<&Member>| m.is_some_and(Member::awaits_join);
+        let joined = |m: Option<&Member>| m.is_some_and(Member::has_joined);
         if !joined(self.leader.as_ref().and_then(|id| self.members.get(id))) {
-            let other = self.members.iter().find(|(_, m)| m.awaits_join());
+            let other = self.members.iter().find(|(_, m)| m.has_joined());
             let Some((id, _)) = other else { return false };
             self.leader = Some(id.clone());
         }
@@ -138,10 +138,7 @@ impl ClassicGroup {
     #[expect(clippy::expect_used, reason = "a member is only let in with a protocol that all others support")]
     fn form_generation(&mut self, fx: &mut Effects) {
         assert!(self.is_preparing(), "a generation begins at the end of a join phase");
-        debug_assert!(
-            self.members.iter().any(|(id, m)| self.is_leader(id) && m.awaits_join()),
-            "the leader has joined"
-        );
+        debug_assert!(self.members.iter().any(|(id, m)| self.is_leader(id) && m.has_joined()), "the leader has joined");
         self.advance_generation();
         let protocol = self.select_protocol().expect("members share a protocol");
         let pending_sync = self.members.keys().cloned().collect_set();

@@ -195,12 +195,12 @@ impl ClassicGroup {
 
     /// The number of members that have joined in this join phase.
     pub(crate) fn joined_count(&self) -> usize {
-        self.members.values().filter(|m| m.awaits_join()).count()
+        self.members.values().filter(|m| m.has_joined()).count()
     }
 
     /// Whether all members have joined. A pending member is about to join, so the join phase waits for it too.
     pub(crate) fn all_joined(&self) -> bool {
-        self.pending_members.is_empty() && self.members.values().all(Member::awaits_join)
+        self.pending_members.is_empty() && self.members.values().all(Member::has_joined)
     }
 
     /// The longest rebalance timeout of its members, in milliseconds.
@@ -254,11 +254,11 @@ impl ClassicGroup {
     }
 
     /// Whether any member subscribes to the topic. A subscription that cannot be parsed counts as one to every topic.
-    pub(crate) fn reads(&self, topic: &str) -> bool {
-        let reads = |member: &Member| {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
+        let is_subscribed = |member: &Member| {
             let topics = self.protocol().and_then(|protocol| topics_of(&member.metadata(protocol)));
             topics.is_none_or(|topics| topics.iter().any(|it| it == topic))
         };
-        self.has_consumer_protocol_type() && self.members.values().any(reads)
+        self.has_consumer_protocol_type() && self.members.values().any(is_subscribed)
     }
 }

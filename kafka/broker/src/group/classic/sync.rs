@@ -58,7 +58,7 @@ impl Coordinator {
     /// Handles SyncGroup. The response waits until the leader has sent the assignment and it is durable.
     pub(crate) fn sync(&mut self, now: Now, to: RequestTicket, request: SyncRequest) {
         self.fx.now = now;
-        let refusal = match self.check_named_and_active(&request.group) {
+        let refusal = match self.check_group_id_and_active(&request.group) {
             // The load restores only generations that had an assignment, so the member must rejoin to find out where it
             // stands.
             Err(ErrorCode::CoordinatorLoadInProgress) => Some(ErrorCode::RebalanceInProgress),

@@ -69,5 +69,5 @@ pub(crate) struct SpecMember {
     /// The subscribed topics that exist, sorted. Members with equal subscriptions share the allocation.
     pub(crate) topics: Rc<[Uuid]>,
     /// Its previous target assignment.
-    pub(crate) before: Arc<PartitionSet>,
+    pub(crate) previous_target: Arc<PartitionSet>,
 }

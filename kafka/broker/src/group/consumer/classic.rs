@@ -100,7 +100,7 @@ impl ConsumerGroup {
         let before = self.member_for(&id, request.instance.as_ref());
         let (metadata, _) = metadata_of_join(fx, before.map(|member| &member.metadata), request);
         let charge = before.map(|member| &member.charge);
-        check_id_lengths(metadata.names.iter().map(|name| &**name))
+        check_id_lengths(metadata.subscribed_topic_names.iter().map(|name| &**name))
             .and_then(|()| check_member_record(fx, &records::member(&request.group, &id, &metadata)))
             .and_then(|()| fx.check_memory(&request.group, metadata.bytes(&id), charge))
             .and_then(|()| memory::check_subscription(fx, &request.group, Some(self), &metadata, None))
@@ -121,7 +121,7 @@ impl ConsumerGroup {
         let before = self.members.get(id).map(|member| &member.metadata);
         let (metadata, owned) = metadata_of_join(step.fx, before, request);
         let subscription_changed = self.update(step, id, metadata);
-        self.advance(step, id, subscription_changed, Some(&owned));
+        self.update_target_and_reconcile(step, id, subscription_changed, Some(&owned));
 
         // The member has rejoined in time, and must now fetch its assignment in time.
         step.fx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
@@ -177,7 +177,7 @@ fn metadata_of_join(
         rack: reported_or_previous(subscription.rack_id.as_deref(), &before.rack),
         client_id: request.client_id.clone(),
         client_host: request.client_host.clone(),
-        names: sorted_names(subscription.topics.iter().map(|name| &**name)),
+        subscribed_topic_names: sorted_names(subscription.topics.iter().map(|name| &**name)),
         regex: None,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         assignor: None,

@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat, the only membership request of the consumer protocol. A member uses it to join, change its
 //! subscription, acknowledge revocations, keep its session alive and leave. The rebalance that it drives is in
-//! `advance`.
+//! `rebalance`.
 
 use super::describe::TYPE;
 use super::member::{MemberMetadata, sorted_names};
@@ -53,7 +53,7 @@ pub(crate) struct ConsumerHeartbeat {
     /// How long the member may take to revoke partitions, or -1 if unchanged.
     pub(crate) rebalance_timeout_ms: i32,
     /// The topics that the member subscribes to by name.
-    pub(crate) names: Option<Vec<Arc<str>>>,
+    pub(crate) subscribed_topic_names: Option<Vec<Arc<str>>>,
     /// The regular expression that the member subscribes to.
     pub(crate) regex: Option<Arc<str>>,
     /// The server-side assignor that the member prefers.
@@ -109,7 +109,7 @@ impl ConsumerHeartbeat {
         }
         modern::check_not_blank(&[("InstanceId", instance), ("RackId", rack)])?;
         modern::check_id_lengths([group, member, &*self.client_id].into_iter().chain(instance).chain(rack))?;
-        modern::check_id_lengths(self.names.iter().flatten().map(|name| &**name))
+        modern::check_id_lengths(self.subscribed_topic_names.iter().flatten().map(|name| &**name))
     }
 
     fn check_join(&self) -> Result<(), GroupError> {
@@ -118,7 +118,7 @@ impl ConsumerHeartbeat {
             invalid("RebalanceTimeoutMs must be provided in first request.")
         } else if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {
             invalid("TopicPartitions must be empty when (re-)joining.")
-        } else if self.names.is_none() && self.regex.is_none() {
+        } else if self.subscribed_topic_names.is_none() && self.regex.is_none() {
             invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
         } else {
             Ok(())
@@ -136,9 +136,9 @@ impl ConsumerHeartbeat {
             rack: reported_or_previous(self.rack.as_deref(), &before.rack),
             client_id: keep(&self.client_id, &before.client_id),
             client_host: keep(&self.client_host, &before.client_host),
-            names: match &self.names {
+            subscribed_topic_names: match &self.subscribed_topic_names {
                 Some(names) => sorted_names(names.iter().map(|name| &**name)),
-                None => before.names.clone(),
+                None => before.subscribed_topic_names.clone(),
             },
             regex: reported_or_previous(self.regex.as_deref(), &before.regex),
             rebalance_timeout_ms: match self.rebalance_timeout_ms {
@@ -152,7 +152,10 @@ impl ConsumerHeartbeat {
 
     /// Whether it may add to the [`MemberMetadata::bytes`] of a member. Only a join can bring a new instance id.
     fn may_grow(&self, before: &MemberMetadata) -> bool {
-        self.names.is_some() || self.regex.is_some() || self.rack.is_some() || self.client_id != before.client_id
+        self.subscribed_topic_names.is_some()
+            || self.regex.is_some()
+            || self.rack.is_some()
+            || self.client_id != before.client_id
     }
 
     /// A copy without the subscription and the owned partitions, to keep in memory while the heartbeat is held.
@@ -164,7 +167,7 @@ impl ConsumerHeartbeat {
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
             principal: None,
-            names: None,
+            subscribed_topic_names: None,
             regex: None,
             owned: None,
             assignor: None,
@@ -176,7 +179,7 @@ impl ConsumerHeartbeat {
     /// Whether the request has all fields. A client sends such a request when it joins or may have missed a response,
     /// so it gets its whole assignment back.
     fn is_full(&self) -> bool {
-        let subscribes = self.names.is_some() || self.regex.is_some();
+        let subscribes = self.subscribed_topic_names.is_some() || self.regex.is_some();
         self.epoch == JOIN_EPOCH || (self.rebalance_timeout_ms != -1 && subscribes && self.owned.is_some())
     }
 }
@@ -188,7 +191,7 @@ impl Coordinator {
         let checked = request.check(&self.fx).and_then(|()| Ok(self.check_active(&request.group)?));
         let checked = checked.and_then(|()| self.check_member_memory(&request));
         if checked.is_ok() && request.member.as_str().is_empty() {
-            request.member = self.fx.ids.next_bare();
+            request.member = self.fx.ids.next_uuid();
         }
         let outcome = checked.and_then(|()| match request.epoch {
             JOIN_EPOCH => self.consumer_join(to, &request),
@@ -331,7 +334,7 @@ impl Coordinator {
         let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
         let mut step = Step::new(&mut self.fx, id);
-        let assignment_changed = state.advance(&mut step, &waiting.member, false, None);
+        let assignment_changed = state.update_target_and_reconcile(&mut step, &waiting.member, false, None);
         if step.records.is_empty() {
             return Ok(None);
         }
@@ -385,14 +388,14 @@ impl ConsumerGroup {
         let owned = request.owned.as_ref().filter(|_| is_current);
         let metadata = request.metadata(before.map(|member| &member.metadata));
         let subscription_changed = self.update(step, id, metadata);
-        let assignment_changed = self.advance(step, id, subscription_changed, owned);
+        let assignment_changed = self.update_target_and_reconcile(step, id, subscription_changed, owned);
         self.restart_session(step.fx, step.group, id);
         self.reply(step.fx, step.group, id, assignment_changed || request.is_full())
     }
 
     /// The member's heartbeat interval. It is shorter while the member waits for others to revoke its partitions.
     pub(crate) fn interval_ms(&self, fx: &Effects, group: &GroupId, id: &MemberId) -> u64 {
-        let interval_ms = fx.group_number(group, "consumer.heartbeat.interval.ms");
+        let interval_ms = fx.group_config_u64(group, "consumer.heartbeat.interval.ms");
         let awaits_others = self.members.get(id).is_some_and(|member| member.state == MemberState::Unreleased);
         if awaits_others { interval_ms.min(fx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }

@@ -24,7 +24,7 @@ pub(crate) struct MemberMetadata {
     /// The client's address, formatted as Java prints it: `/address`.
     pub(crate) client_host: Arc<str>,
     /// The topics that it subscribes to by name, sorted and without duplicates.
-    pub(crate) names: Arc<[Arc<str>]>,
+    pub(crate) subscribed_topic_names: Arc<[Arc<str>]>,
     /// The regular expression that it subscribes to. An empty one means none.
     pub(crate) regex: Option<Arc<str>>,
     /// How long the member may take to revoke partitions.
@@ -52,7 +52,7 @@ impl Default for MemberMetadata {
             rack: None,
             client_id: "".into(),
             client_host: "".into(),
-            names: Arc::from([]),
+            subscribed_topic_names: Arc::from([]),
             regex: None,
             rebalance_timeout_ms: -1,
             assignor: None,
@@ -67,14 +67,14 @@ impl MemberMetadata {
         let instance = self.instance.as_ref().map(InstanceId::as_str);
         let strings = [instance, self.rack.as_deref(), Some(&*self.client_id), self.regex.as_deref()];
         let strings: usize = strings.into_iter().flatten().map(str::len).sum();
-        let names: usize = self.names.iter().map(|name| name.len() + NAME_OVERHEAD_BYTES).sum();
+        let names: usize = self.subscribed_topic_names.iter().map(|name| name.len() + NAME_OVERHEAD_BYTES).sum();
         let classic = self.classic.as_ref().map_or(0, |classic| memory_of(&classic.protocols));
         id.as_str().len() * MEMBER_ID_COPIES + strings + names + classic
     }
 
     /// Whether `other` has a different subscription.
     pub(crate) fn subscription_differs(&self, other: &MemberMetadata) -> bool {
-        self.names != other.names || self.pattern() != other.pattern()
+        self.subscribed_topic_names != other.subscribed_topic_names || self.pattern() != other.pattern()
     }
 
     /// Its regular expression, unless that is empty.
@@ -128,7 +128,7 @@ impl ConsumerMember {
     }
 
     /// All partitions that it may be consuming, whether assigned or pending revocation.
-    pub(crate) fn held(&self) -> impl Iterator<Item = (Uuid, i32)> {
+    pub(crate) fn assigned_or_revoking(&self) -> impl Iterator<Item = (Uuid, i32)> {
         partitions::iter(&self.assigned).chain(partitions::iter(&self.revoking))
     }
 }

@@ -66,8 +66,12 @@ impl ConsumerGroup {
         let target = self.targets.get(old).cloned();
 
         // Removing the member forgets the epoch in which it got each partition, which commit validation still needs.
-        let since: Vec<_> =
-            self.owners.iter().filter(|(_, owner)| owner.member == *old).map(|(at, o)| (*at, o.since)).collect();
+        let since: Vec<_> = self
+            .owners
+            .iter()
+            .filter(|(_, owner)| owner.member == *old)
+            .map(|(partition, o)| (*partition, o.since))
+            .collect();
         let Some(mut member) = self.take(old) else { return };
         cancel_timers(step.fx, step.group, old);
         step.records.extend(records::TYPES.member_tombstones(step.group, old));
@@ -81,7 +85,8 @@ impl ConsumerGroup {
         // Insert it without metadata first, so that `put_metadata` adds the subscription to the indexes exactly once.
         self.members.insert(new.clone(), ConsumerMember { metadata: MemberMetadata::default(), ..member });
         self.put_metadata(new, metadata.clone());
-        self.owners.extend(since.into_iter().map(|(at, since)| (at, Owner { member: new.clone(), since })));
+        self.owners
+            .extend(since.into_iter().map(|(partition, since)| (partition, Owner { member: new.clone(), since })));
         step.records.push(records::member(step.group, new, &metadata));
         if let Some(target) = target {
             step.records.push(records::target(step.group, new, &target));
@@ -105,7 +110,7 @@ impl ConsumerGroup {
             return false;
         }
         let subscription_differs = before.map(|before| before.subscription_differs(&metadata));
-        let has_names = !metadata.names.is_empty();
+        let has_names = !metadata.subscribed_topic_names.is_empty();
         let old_pattern = before.and_then(|before| before.pattern().cloned());
         let new_pattern = metadata.pattern().cloned();
         step.records.push(records::member(step.group, id, &metadata));
@@ -154,7 +159,7 @@ impl ConsumerGroup {
         let Some(member) = self.members.get(id) else { return };
         let session_ms = match &member.metadata.classic {
             Some(classic) => timeout_ms(classic.session_timeout_ms),
-            None => fx.group_number(group, "consumer.session.timeout.ms"),
+            None => fx.group_config_u64(group, "consumer.session.timeout.ms"),
         };
         fx.set_timer(Timer::Session(group.clone(), id.clone()), session_ms);
     }

@@ -44,8 +44,8 @@ pub(super) fn check_subscription(
     let matched = new_pattern.and_then(|text| matching_topics(&fx.image, &Pattern::new(text).ok()?, principal));
     let matched = matched.unwrap_or_default();
 
-    let names = metadata.names.iter().filter(|name| !matched.contains(*name)).chain(&matched);
-    let added = names.filter(|name| state.is_none_or(|state| !state.reads(name)));
+    let names = metadata.subscribed_topic_names.iter().filter(|name| !matched.contains(*name)).chain(&matched);
+    let added = names.filter(|name| state.is_none_or(|state| !state.is_subscribed_to(name)));
     let counts = added.filter_map(|name| fx.image.topic(name)).map(|topic| partition_count(topic));
     let members = state.map_or(0, |state| state.members.len()) + 1;
     let bytes = assignment_bytes(counts, members) + matched.len() * MATCHED_TOPIC_BYTES;
@@ -79,7 +79,7 @@ impl ConsumerGroup {
     }
 
     /// Whether partitions that were left out can be assigned now.
-    pub(super) fn has_found_room(&mut self, fx: &Effects) -> bool {
+    pub(super) fn unassigned_partitions_now_fit(&mut self, fx: &Effects) -> bool {
         if !self.reservation.is_partial || self.epoch != self.assignment_epoch {
             return false;
         }
@@ -127,7 +127,7 @@ impl ConsumerGroup {
         self.static_members.shrink_to_fit();
         self.targets.shrink_to_fit();
         self.owners.shrink_to_fit();
-        self.names.shrink_to_fit();
+        self.subscribed_topic_names.shrink_to_fit();
     }
 
     fn subscribed_partitions(&self, fx: &Effects) -> BTreeMap<Uuid, i32> {

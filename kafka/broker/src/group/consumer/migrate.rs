@@ -73,7 +73,9 @@ impl ClassicGroup {
 
             // The assignments come from clients and may overlap. The first member keeps a partition, so that it has one
             // owner.
-            let assigned = partitions::collect(partitions::iter(&assigned).filter(|at| !state.owners.contains_key(at)));
+            let assigned = partitions::collect(
+                partitions::iter(&assigned).filter(|partition| !state.owners.contains_key(partition)),
+            );
             let count = state.owners.len() + partitions::iter(&assigned).count();
             if !fx.memory.pool.fits_hard_limit(count * ASSIGNED_PARTITION_BYTES) {
                 return Err(fx.out_of_member_memory(&self.id));
@@ -120,7 +122,7 @@ impl ClassicGroup {
             rack: subscription.rack_id.as_deref().map(Arc::from),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            names: sorted_names(subscription.topics.iter().map(|name| &**name)),
+            subscribed_topic_names: sorted_names(subscription.topics.iter().map(|name| &**name)),
             regex: None,
             rebalance_timeout_ms: member.rebalance_timeout_ms,
             assignor: None,

@@ -9,9 +9,8 @@
 //! The group epoch identifies one set of members, subscriptions and topics. The assignment epoch is the group epoch of
 //! the last target assignment. A member epoch is the assignment epoch that the member has reached.
 //!
-//! To follow a rebalance, read [`heartbeat`], then [`advance`], then [`reconcile`].
+//! To follow a rebalance, read [`heartbeat`], then [`rebalance`], then [`reconcile`].
 
-pub(crate) mod advance;
 pub(crate) mod assignor;
 pub(crate) mod classic;
 pub(crate) mod describe;
@@ -24,6 +23,7 @@ pub(crate) mod offsets;
 pub(crate) mod partitions;
 pub(crate) mod pattern;
 mod range;
+pub(crate) mod rebalance;
 pub(crate) mod reconcile;
 pub(crate) mod records;
 pub(crate) mod replay;

@@ -1,5 +1,5 @@
 //! Reconciliation: a member's next step from its current assignment to its target. The member first revokes partitions,
-//! then acknowledges that, and then gets the partitions that no other member owns. These are pure functions; `advance`
+//! then acknowledges that, and then gets the partitions that no other member owns. These are pure functions; `rebalance`
 //! calls them and stores the result.
 
 use super::member::ConsumerMember;
@@ -9,7 +9,7 @@ use protocol::Uuid;
 
 /// A member's next state.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Next {
+pub(crate) struct NextAssignment {
     /// The member epoch.
     pub(crate) epoch: i32,
     /// The member's reconciliation state.
@@ -22,13 +22,13 @@ pub(crate) struct Next {
 
 /// The member's next state, or `None` if it stays the same. `owned` is what the member reports, if anything. `is_free`
 /// tells whether a partition has no owner.
-pub(crate) fn next(
+pub(crate) fn next_assignment(
     member: &ConsumerMember,
     target_epoch: i32,
     target: &PartitionSet,
     owned: Option<&PartitionSet>,
     is_free: impl Fn(Uuid, i32) -> bool,
-) -> Option<Next> {
+) -> Option<NextAssignment> {
     let epoch = match member.state {
         MemberState::Stable if member.epoch == target_epoch => return None,
         MemberState::Unrevoked if still_owns(owned, &member.revoking) => return None,
@@ -37,7 +37,7 @@ pub(crate) fn next(
         MemberState::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
         MemberState::Unrevoked | MemberState::Stable | MemberState::Unreleased => member.epoch,
     };
-    let next = towards(member, epoch, target_epoch, target, owned, is_free);
+    let next = compute_next_assignment(member, epoch, target_epoch, target, owned, is_free);
     assert_eq!(
         next.state == MemberState::Unrevoked,
         !next.revoking.is_empty(),
@@ -55,13 +55,13 @@ pub(crate) fn next(
     (!is_same).then_some(next)
 }
 
-/// Revokes the topics that a member no longer subscribes to, without changing its epoch. It applies when [`next`]
+/// Revokes the topics that a member no longer subscribes to, without changing its epoch. It applies when [`next_assignment`]
 /// returns `None`.
 pub(crate) fn unsubscribe(
     member: &ConsumerMember,
     owned: Option<&PartitionSet>,
     is_unsubscribed: impl Fn(&Uuid) -> bool,
-) -> Option<Next> {
+) -> Option<NextAssignment> {
     let topics = Vec::from_iter(member.assigned.keys().filter(|topic| is_unsubscribed(topic)));
     if topics.is_empty() {
         return None;
@@ -72,20 +72,20 @@ pub(crate) fn unsubscribe(
         revoking.entry(*topic).or_default().extend(assigned.remove(topic).unwrap_or_default());
     }
     Some(match still_owns(owned, &revoking) {
-        true => Next { epoch: member.epoch, state: MemberState::Unrevoked, assigned, revoking },
-        false => Next { epoch: member.epoch, state: member.state, assigned, revoking: PartitionSet::new() },
+        true => NextAssignment { epoch: member.epoch, state: MemberState::Unrevoked, assigned, revoking },
+        false => NextAssignment { epoch: member.epoch, state: member.state, assigned, revoking: PartitionSet::new() },
     })
 }
 
 /// Compares the member's assignment with its target. `epoch` is the epoch that it stays in if it has to revoke first.
-fn towards(
+fn compute_next_assignment(
     member: &ConsumerMember,
     epoch: i32,
     target_epoch: i32,
     target: &PartitionSet,
     owned: Option<&PartitionSet>,
     is_free: impl Fn(Uuid, i32) -> bool,
-) -> Next {
+) -> NextAssignment {
     let mut assigned = PartitionSet::new();
     let mut revoking = PartitionSet::new();
     for (topic, partition) in partitions::iter(&member.assigned) {
@@ -95,7 +95,7 @@ fn towards(
 
     // Until it has revoked, the member gets neither new partitions nor the target's epoch.
     if !revoking.is_empty() && still_owns(owned, &revoking) {
-        return Next { epoch, state: MemberState::Unrevoked, assigned, revoking };
+        return NextAssignment { epoch, state: MemberState::Unrevoked, assigned, revoking };
     }
 
     // The member takes what is free now, and does not wait for the rest to be released.
@@ -111,7 +111,7 @@ fn towards(
         }
     }
     let state = if waits { MemberState::Unreleased } else { MemberState::Stable };
-    Next { epoch: target_epoch, state, assigned, revoking: PartitionSet::new() }
+    NextAssignment { epoch: target_epoch, state, assigned, revoking: PartitionSet::new() }
 }
 
 /// Whether the member may still own any of these partitions. It does unless it reports otherwise.
@@ -136,8 +136,8 @@ mod tests {
         ConsumerMember { epoch, state, assigned: set(assigned), revoking: set(revoking), ..Default::default() }
     }
 
-    fn state(epoch: i32, state: MemberState, assigned: &[i32], revoking: &[i32]) -> Option<Next> {
-        Some(Next { epoch, state, assigned: set(assigned), revoking: set(revoking) })
+    fn state(epoch: i32, state: MemberState, assigned: &[i32], revoking: &[i32]) -> Option<NextAssignment> {
+        Some(NextAssignment { epoch, state, assigned: set(assigned), revoking: set(revoking) })
     }
 
     #[test]
@@ -164,7 +164,7 @@ mod tests {
         for (row, (before, (epoch, target), owned, held, after)) in table.into_iter().enumerate() {
             let owned = owned.map(set);
             assert_eq!(
-                next(&before, epoch, &set(target), owned.as_ref(), |_, p| !held.contains(&p)),
+                next_assignment(&before, epoch, &set(target), owned.as_ref(), |_, p| !held.contains(&p)),
                 after,
                 "row {row}"
             );

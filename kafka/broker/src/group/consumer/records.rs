@@ -37,7 +37,7 @@ pub(crate) const TYPES: RecordTypes = RecordTypes {
 
 /// The record of the group epoch.
 pub(super) fn group_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupRecord {
-    let value = ConsumerGroupMetadataValue { epoch: state.epoch, metadata_hash: state.topics_hash };
+    let value = ConsumerGroupMetadataValue { epoch: state.epoch, metadata_hash: state.metadata_hash };
     record(group_key(EPOCH, group), |w| value.encode(w, VERSION))
 }
 
@@ -52,7 +52,7 @@ pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) 
         rack_id: metadata.rack.as_deref().map(Cow::Borrowed),
         client_id: Cow::Borrowed(&metadata.client_id),
         client_host: Cow::Borrowed(&metadata.client_host),
-        subscribed_topic_names: metadata.names.iter().map(|name| Cow::Borrowed(&**name)).collect(),
+        subscribed_topic_names: metadata.subscribed_topic_names.iter().map(|name| Cow::Borrowed(&**name)).collect(),
         subscribed_topic_regex: metadata.regex.as_deref().map(Cow::Borrowed),
         rebalance_timeout_ms: metadata.rebalance_timeout_ms,
         server_assignor: metadata.assignor.as_deref().map(Cow::Borrowed),
@@ -173,7 +173,7 @@ pub(super) fn decode_metadata(value: &ConsumerGroupMemberMetadataValue<'_>) -> R
         rack: value.rack_id.as_deref().map(Arc::from),
         client_id: value.client_id.as_ref().into(),
         client_host: value.client_host.as_ref().into(),
-        names: sorted_names(value.subscribed_topic_names.iter().map(|name| &**name)),
+        subscribed_topic_names: sorted_names(value.subscribed_topic_names.iter().map(|name| &**name)),
         regex: value.subscribed_topic_regex.as_deref().map(Arc::from),
         rebalance_timeout_ms: value.rebalance_timeout_ms,
         assignor: value.server_assignor.as_deref().map(Arc::from),

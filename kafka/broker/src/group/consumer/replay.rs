@@ -19,7 +19,7 @@ impl Replay for ConsumerGroup {
         match kind {
             EPOCH => {
                 let value = versioned(value, ConsumerGroupMetadataValue::decode)?.unwrap_or_default();
-                (self.epoch, self.topics_hash) = (value.epoch, value.metadata_hash);
+                (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
             }
             MEMBER => match versioned(value, ConsumerGroupMemberMetadataValue::decode)? {
                 Some(value) => self.put_metadata(&id, records::decode_metadata(&value)?),
@@ -62,7 +62,7 @@ impl Replay for ConsumerGroup {
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
 
         // Topics may have changed while the group had no coordinator. This makes the first heartbeat check them.
-        self.topics_seen = u64::MAX;
+        self.checked_topics_version = u64::MAX;
         for (id, member) in &self.members {
             self.restart_session(fx, group, id);
             if member.state == MemberState::Unrevoked && !member.is_classic() {
@@ -78,26 +78,26 @@ impl ConsumerGroup {
         let assigned = records::decode_held(&value.assigned_partitions, value.member_epoch);
         let revoking = records::decode_held(&value.partitions_pending_revocation, value.member_epoch);
         self.set_assignment(id, PartitionSet::new(), PartitionSet::new());
-        for &(at, since) in assigned.iter().chain(&revoking) {
-            self.replay_held(id, at, since);
+        for &(partition, since) in assigned.iter().chain(&revoking) {
+            self.replay_owner(id, partition, since);
         }
 
         let member = self.members.entry(id.clone()).or_default();
         member.epoch = value.member_epoch;
         member.previous_epoch = value.previous_member_epoch;
         member.state = MemberState::from(value.state);
-        member.assigned = partitions::collect(assigned.into_iter().map(|(at, _)| at));
-        member.revoking = partitions::collect(revoking.into_iter().map(|(at, _)| at));
+        member.assigned = partitions::collect(assigned.into_iter().map(|(partition, _)| partition));
+        member.revoking = partitions::collect(revoking.into_iter().map(|(partition, _)| partition));
     }
 
     /// If two members own a partition, the later record is right: the append in which the first released it has failed.
-    fn replay_held(&mut self, id: &MemberId, at: (Uuid, i32), since: i32) {
-        let before = self.owners.insert(at, Owner { member: id.clone(), since });
+    fn replay_owner(&mut self, id: &MemberId, partition: (Uuid, i32), since: i32) {
+        let before = self.owners.insert(partition, Owner { member: id.clone(), since });
         let Some(other) = before.filter(|owner| owner.member != *id) else { return };
         if let Some(member) = self.members.get_mut(&other.member) {
             for set in [&mut member.assigned, &mut member.revoking] {
-                if let Some(of) = set.get_mut(&at.0) {
-                    of.remove(&at.1);
+                if let Some(of) = set.get_mut(&partition.0) {
+                    of.remove(&partition.1);
                 }
                 set.retain(|_, of| !of.is_empty());
             }

@@ -1,5 +1,5 @@
 //! A consumer group: its members, their target assignments, and the owner of each partition. The transitions are in
-//! `membership`, `advance` and `subscriptions`, and the stored form is in `records`.
+//! `membership`, `rebalance` and `subscriptions`, and the stored form is in `records`.
 
 use super::describe::TYPE;
 use super::member::{ConsumerMember, MemberMetadata};
@@ -9,7 +9,9 @@ use super::records;
 use super::subscriptions::Resolved;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{self, GroupError, INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Step};
+use crate::group::modern::{
+    self, GroupError, INITIAL_EPOCH, ModernGroup, NO_TOPICS_HASH, OffsetRules, PersistenceState, Step,
+};
 use crate::group::records::GroupRecord;
 use protocol::Uuid;
 use std::collections::{BTreeMap, HashMap};
@@ -30,7 +32,7 @@ pub(crate) struct ConsumerGroup {
     /// The group epoch, which is bumped by every change of members, subscriptions or topics.
     pub(crate) epoch: i32,
     /// The hash of the subscribed topics when they were last checked.
-    pub(crate) topics_hash: i64,
+    pub(crate) metadata_hash: i64,
     /// The group epoch that the target assignment was computed for. Invariant: at most `epoch`.
     pub(crate) assignment_epoch: i32,
     /// When the target assignment was computed, in wall-clock milliseconds, or 0 if never.
@@ -45,16 +47,16 @@ pub(crate) struct ConsumerGroup {
     /// owners.
     pub(crate) owners: HashMap<(Uuid, i32), Owner>,
     /// The number of members that subscribe to each topic by name.
-    pub(crate) names: HashMap<Arc<str>, usize>,
+    pub(crate) subscribed_topic_names: HashMap<Arc<str>, usize>,
     /// The topics that each regular expression matches. Invariant: exactly the expressions that members use.
     pub(crate) patterns: BTreeMap<Arc<str>, Resolved>,
     /// The client of the last heartbeat. As in Kafka, regular expressions match only the topics that it may describe.
     pub(crate) principal: Option<Box<crate::Client>>,
-    /// The value of `Effects::topics_changes` when the subscriptions were last checked.
-    pub(crate) topics_seen: u64,
+    /// The value of `Effects::topics_version` when the subscriptions were last checked.
+    pub(crate) checked_topics_version: u64,
     /// When the patterns were last matched, in monotonic milliseconds.
     pub(crate) matched_ms: u64,
-    pub(crate) journal: Journal,
+    pub(crate) persistence: PersistenceState,
     pub(super) reservation: Reservation,
 }
 
@@ -64,7 +66,7 @@ impl ConsumerGroup {
         ConsumerGroup {
             epoch: INITIAL_EPOCH,
             assignment_epoch: INITIAL_EPOCH,
-            topics_hash: NO_TOPICS_HASH,
+            metadata_hash: NO_TOPICS_HASH,
             ..ConsumerGroup::default()
         }
     }
@@ -75,8 +77,8 @@ impl ConsumerGroup {
         if let Some(instance) = &metadata.instance {
             self.static_members.insert(instance.clone(), id.clone());
         }
-        for name in metadata.names.iter() {
-            *self.names.entry(name.clone()).or_default() += 1;
+        for name in metadata.subscribed_topic_names.iter() {
+            *self.subscribed_topic_names.entry(name.clone()).or_default() += 1;
         }
         self.members.entry(id.clone()).or_default().metadata = metadata;
     }
@@ -88,11 +90,11 @@ impl ConsumerGroup {
         {
             self.static_members.remove(instance);
         }
-        for name in member.metadata.names.iter() {
-            if let Some(count) = self.names.get_mut(name) {
+        for name in member.metadata.subscribed_topic_names.iter() {
+            if let Some(count) = self.subscribed_topic_names.get_mut(name) {
                 *count -= 1;
                 if *count == 0 {
-                    self.names.remove(name);
+                    self.subscribed_topic_names.remove(name);
                 }
             }
         }
@@ -102,10 +104,10 @@ impl ConsumerGroup {
     pub(crate) fn take(&mut self, id: &MemberId) -> Option<ConsumerMember> {
         self.forget_metadata(id);
         let member = self.members.remove(id)?;
-        self.journal.note_removed(id);
+        self.persistence.note_removed(id);
         self.targets.remove(id);
-        for at in member.held() {
-            self.owners.remove(&at);
+        for partition in member.assigned_or_revoking() {
+            self.owners.remove(&partition);
         }
         if self.members.is_empty() {
             self.shrink();
@@ -117,17 +119,17 @@ impl ConsumerGroup {
     /// owned since its current epoch, so set that first.
     pub(crate) fn set_assignment(&mut self, id: &MemberId, assigned: PartitionSet, revoking: PartitionSet) {
         let Some(member) = self.members.get_mut(id) else { return };
-        let before: Vec<(Uuid, i32)> = member.held().collect();
+        let before: Vec<(Uuid, i32)> = member.assigned_or_revoking().collect();
         member.assigned = assigned;
         member.revoking = revoking;
         let mut since = HashMap::new();
-        for at in before {
-            since.extend(self.owners.remove(&at).map(|owner| (at, owner.since)));
+        for partition in before {
+            since.extend(self.owners.remove(&partition).map(|owner| (partition, owner.since)));
         }
-        for at in member.held() {
-            let since = since.get(&at).copied().unwrap_or(member.epoch);
-            let other = self.owners.insert(at, Owner { member: id.clone(), since });
-            assert!(other.is_none() || cfg!(planted), "partition {} of {} has one holder", at.1, at.0);
+        for partition in member.assigned_or_revoking() {
+            let since = since.get(&partition).copied().unwrap_or(member.epoch);
+            let other = self.owners.insert(partition, Owner { member: id.clone(), since });
+            assert!(other.is_none() || cfg!(planted), "partition {} of {} has one holder", partition.1, partition.0);
         }
     }
 
@@ -173,8 +175,9 @@ impl ModernGroup for ConsumerGroup {
         self.member_for(id, instance).map(|member| &member.charge)
     }
 
-    fn reads(&self, topic: &str) -> bool {
-        self.names.contains_key(topic) || self.patterns.values().any(|resolved| resolved.topics.contains(topic))
+    fn is_subscribed_to(&self, topic: &str) -> bool {
+        self.subscribed_topic_names.contains_key(topic)
+            || self.patterns.values().any(|resolved| resolved.topics.contains(topic))
     }
 
     fn member_ids(&self) -> Box<dyn Iterator<Item = &MemberId> + '_> {
@@ -194,8 +197,8 @@ impl ModernGroup for ConsumerGroup {
         ConsumerGroup::assign_if_due(self, step);
     }
 
-    fn journal(&mut self) -> &mut Journal {
-        &mut self.journal
+    fn persistence(&mut self) -> &mut PersistenceState {
+        &mut self.persistence
     }
 
     fn snapshot(&self, group: &GroupId) -> Vec<GroupRecord> {

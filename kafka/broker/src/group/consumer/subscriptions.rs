@@ -49,7 +49,7 @@ impl ConsumerGroup {
     /// Checks the regular expressions and topics again if anything may have changed. Returns whether the subscribed
     /// topics did.
     pub(super) fn refresh_topics(&mut self, step: &mut Step<'_>, subscription_changed: bool) -> bool {
-        let topics_changed = self.topics_seen != step.fx.topics_changes;
+        let topics_changed = self.checked_topics_version != step.fx.topics_version;
         let since_ms = step.fx.now.mono_ms.saturating_sub(self.matched_ms);
         let is_old = since_ms >= step.fx.settings.consumer.regex_refresh_interval_ms;
 
@@ -64,10 +64,10 @@ impl ConsumerGroup {
 
         // If matching was put off, the change stays unseen, so that a later heartbeat comes back to it.
         if self.patterns.is_empty() || should_rematch {
-            self.topics_seen = step.fx.topics_changes;
+            self.checked_topics_version = step.fx.topics_version;
         }
         let hash = hash_topics(&step.fx.image, self.topic_names());
-        std::mem::replace(&mut self.topics_hash, hash) != hash || matches_changed
+        std::mem::replace(&mut self.metadata_hash, hash) != hash || matches_changed
     }
 
     /// Returns whether any pattern matches other topics than before.
@@ -130,14 +130,14 @@ impl ConsumerGroup {
     /// Whether a member subscribes to the topic, by name or by pattern.
     pub(super) fn subscribes(&self, metadata: &MemberMetadata, topic: &str) -> bool {
         let matched = metadata.pattern().and_then(|text| self.patterns.get(text));
-        metadata.names.binary_search_by(|name| (**name).cmp(topic)).is_ok()
+        metadata.subscribed_topic_names.binary_search_by(|name| (**name).cmp(topic)).is_ok()
             || matched.is_some_and(|resolved| resolved.topics.contains(topic))
     }
 
     /// The names of all subscribed topics.
     pub(super) fn topic_names(&self) -> BTreeSet<&str> {
         let matched = self.patterns.values().flat_map(|resolved| resolved.topics.iter());
-        self.names.keys().chain(matched).map(|name| &**name).collect_set()
+        self.subscribed_topic_names.keys().chain(matched).map(|name| &**name).collect_set()
     }
 
     /// The ids of the reserved topics that each member subscribes to; equal subscriptions share them.
@@ -152,7 +152,7 @@ impl ConsumerGroup {
         };
         let mut topics = Vec::with_capacity(self.members.len());
         for metadata in self.members.values().map(|member| &member.metadata) {
-            let key: Key<'_> = (&metadata.names, metadata.pattern());
+            let key: Key<'_> = (&metadata.subscribed_topic_names, metadata.pattern());
             topics.push(known.entry(key).or_insert_with(|| ids(&key)).clone());
         }
         topics

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::rc::Rc;
 
 /// A topic id and a partition index.
-type At = (Uuid, i32);
+type TopicIdPartition = (Uuid, i32);
 
 pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
     let Some(first) = spec.members.first() else { return Vec::new() };
@@ -23,14 +23,14 @@ pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
 
 /// The partitions that each member may keep from its previous target, and the set of all of them. After corruption or
 /// an upgrade from a classic group, two members may claim the same partition. The first one keeps it.
-fn kept(spec: &Spec) -> (Vec<Vec<At>>, HashSet<At>) {
+fn kept(spec: &Spec) -> (Vec<Vec<TopicIdPartition>>, HashSet<TopicIdPartition>) {
     let mut taken = HashSet::new();
     let of = |member: &super::assignor::SpecMember, taken: &mut HashSet<(Uuid, i32)>| -> Vec<(Uuid, i32)> {
         let there = |(topic, partition): &(Uuid, i32)| {
             spec.topics.get(topic).is_some_and(|count| (0..*count).contains(partition))
                 && member.topics.binary_search(topic).is_ok()
         };
-        partitions::iter(&member.before).filter(there).filter(|at| taken.insert(*at)).collect()
+        partitions::iter(&member.previous_target).filter(there).filter(|partition| taken.insert(*partition)).collect()
     };
     let kept = spec.members.iter().map(|member| of(member, &mut taken)).collect();
     (kept, taken)
@@ -46,8 +46,8 @@ fn homogeneous(spec: &Spec) -> Vec<PartitionSet> {
     for own in &mut kept {
         let keeps_one_more = own.len() > quota && larger > 0;
         larger -= usize::from(keeps_one_more);
-        for at in own.drain((quota + usize::from(keeps_one_more)).min(own.len())..) {
-            taken.remove(&at);
+        for partition in own.drain((quota + usize::from(keeps_one_more)).min(own.len())..) {
+            taken.remove(&partition);
         }
     }
     let mut free = free(spec, &taken);
@@ -66,7 +66,7 @@ fn homogeneous(spec: &Spec) -> Vec<PartitionSet> {
 
 fn free<'a>(spec: &'a Spec, taken: &'a HashSet<(Uuid, i32)>) -> impl Iterator<Item = (Uuid, i32)> + 'a {
     let all = spec.topics.iter().flat_map(|(topic, count)| (0..*count).map(move |partition| (*topic, partition)));
-    all.filter(|at| !taken.contains(at))
+    all.filter(|partition| !taken.contains(partition))
 }
 
 /// A topic, with the partitions of each of its subscribers.

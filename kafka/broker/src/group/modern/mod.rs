@@ -16,7 +16,7 @@ pub(crate) use membership::{
     reported_or_previous, unreleased_instance,
 };
 pub(crate) use step::{NO_TOPICS_HASH, Step, hash_topics, partition_count};
-pub(crate) use store::{DeferredReply, Journal};
+pub(crate) use store::{DeferredReply, PersistenceState};
 
 use super::commit::CommitRequest;
 use super::effects::Effects;
@@ -46,7 +46,7 @@ pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
     fn charge_all_to(&mut self, memory: &MemberMemory);
 
     /// Whether a member consumes the topic.
-    fn reads(&self, topic: &str) -> bool;
+    fn is_subscribed_to(&self, topic: &str) -> bool;
 
     /// Removes a member and bumps the group epoch.
     fn fence(&mut self, step: &mut Step<'_>, id: &MemberId);
@@ -54,7 +54,7 @@ pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
     /// Computes the target assignment if it is stale and may be computed now. Called when `Timer::Assign` fires.
     fn assign_if_due(&mut self, step: &mut Step<'_>);
 
-    fn journal(&mut self) -> &mut Journal;
+    fn persistence(&mut self) -> &mut PersistenceState;
 
     /// Records that recreate the whole group.
     fn snapshot(&self, group: &GroupId) -> Vec<GroupRecord>;

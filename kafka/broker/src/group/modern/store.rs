@@ -49,7 +49,7 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
 
 /// Tracks how far the log has caught up with a group's state in memory.
 #[derive(Debug, Default)]
-pub(crate) struct Journal {
+pub(crate) struct PersistenceState {
     /// An append failed: the next step writes the whole group.
     needs_snapshot: bool,
     /// Removed members whose tombstones are not known to be durable.
@@ -57,7 +57,7 @@ pub(crate) struct Journal {
     last_append: Option<AppendToken>,
 }
 
-impl Journal {
+impl PersistenceState {
     /// A member was removed. Its tombstones are written again if an append fails.
     pub(crate) fn note_removed(&mut self, id: &MemberId) {
         self.removed_members.insert(id.clone());
@@ -80,7 +80,7 @@ impl dyn ModernGroup {
     /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such
     /// members.
     fn missed_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let removed_members = self.journal().removed_members.clone();
+        let removed_members = self.persistence().removed_members.clone();
         removed_members
             .iter()
             .filter(|id| !self.has_member(id))
@@ -90,7 +90,7 @@ impl dyn ModernGroup {
 
     /// All tombstones that are needed to delete or convert the group.
     pub(crate) fn all_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let mut records = if self.journal().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
+        let mut records = if self.persistence().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
         records.extend(self.tombstones(group));
         records
     }
@@ -123,27 +123,27 @@ impl Group {
     /// Appends the group's records, and sends the response once they are durable. Without records, the response still
     /// waits for the group's last append.
     pub(crate) fn store(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
-        let GroupKind::Modern(state) = &mut self.kind else { return self.append_last(fx, records, deferred) };
+        let GroupKind::Modern(state) = &mut self.kind else { return self.append_batches(fx, records, deferred) };
 
         // After a failed append the log is behind. The snapshot supersedes this step's values, but not its tombstones.
-        if std::mem::take(&mut state.journal().needs_snapshot) {
+        if std::mem::take(&mut state.persistence().needs_snapshot) {
             records.retain(|record| record.value.is_none());
             records.extend(state.missed_tombstones(&self.id));
             records.extend(state.snapshot(&self.id));
         }
-        let last = state.journal().last_append;
+        let last = state.persistence().last_append;
         match deferred {
             // This step changed nothing, but its response may reveal the state of an append that is still in flight.
             Some(deferred) if records.is_empty() => match last.and_then(|token| fx.deferred_replies(token)) {
                 Some(others) => others.push(deferred),
                 None => deferred.complete(fx, Ok(())),
             },
-            deferred => self.append_last(fx, records, deferred),
+            deferred => self.append_batches(fx, records, deferred),
         }
     }
 
     /// Appends the records in as many batches as necessary. The response waits for the last one.
-    fn append_last(&mut self, fx: &mut Effects, records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
+    fn append_batches(&mut self, fx: &mut Effects, records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
         let mut batches = batches(records, fx.settings.batch_bytes_max);
         let Some(last) = batches.pop() else {
             return deferred.into_iter().for_each(|deferred| deferred.complete(fx, Ok(())));
@@ -157,7 +157,7 @@ impl Group {
             self.pending(Continuation::Modern { deferred: deferred.into_iter().collect() }),
         );
         if let GroupKind::Modern(state) = &mut self.kind {
-            state.journal().last_append = Some(token);
+            state.persistence().last_append = Some(token);
         }
     }
 }

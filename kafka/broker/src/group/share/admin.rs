@@ -35,7 +35,7 @@ pub(crate) struct TopicResult {
 impl Coordinator {
     /// `None` unless it is a share group.
     pub(crate) fn describe_share(&self, id: &GroupId) -> Result<Option<DescribedShareGroup>, ErrorCode> {
-        self.check_named_and_active(id)?;
+        self.check_group_id_and_active(id)?;
         Ok(self.groups.get(id).and_then(|group| group.kind.of::<ShareGroup>()).map(|state| DescribedShareGroup {
             state: state.state_name(),
             epoch: state.epoch,

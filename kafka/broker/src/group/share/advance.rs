@@ -16,11 +16,11 @@ impl ShareGroup {
     pub(super) fn advance(&mut self, step: &mut Step<'_>, id: &MemberId, subscription_changed: bool) -> bool {
         // Compare the subscriptions with the topics only if either may have changed.
         let mut is_stale = subscription_changed;
-        if self.topics_seen.replace(step.fx.topics_changes) != Some(step.fx.topics_changes) || is_stale {
+        if self.checked_topics_version.replace(step.fx.topics_version) != Some(step.fx.topics_version) || is_stale {
             let lacks_state = !self.uninitialized(&step.fx.image).is_empty();
             self.initialize_ms = lacks_state.then_some(self.initialize_ms.unwrap_or(0));
             is_stale = is_stale
-                || hash_topics(&step.fx.image, self.subscribed()) != self.topics_hash
+                || hash_topics(&step.fx.image, self.subscribed()) != self.metadata_hash
                 || (self.epoch == self.assignment_epoch && self.has_unassigned(&step.fx.image));
         }
         if is_stale {
@@ -49,7 +49,7 @@ impl ShareGroup {
 
     pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.epoch = self.epoch.saturating_add(1);
-        self.topics_hash = hash_topics(&step.fx.image, self.subscribed());
+        self.metadata_hash = hash_topics(&step.fx.image, self.subscribed());
         step.records.push(records::group_epoch(step.group, self));
 
         // No heartbeat will compute the empty assignment (KAFKA-20442).
@@ -60,7 +60,7 @@ impl ShareGroup {
     }
 
     pub(super) fn try_assign(&mut self, step: &mut Step<'_>) {
-        let interval_ms = step.fx.group_number(step.group, "share.assignment.interval.ms");
+        let interval_ms = step.fx.group_config_u64(step.group, "share.assignment.interval.ms");
         if !step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             return;
         }

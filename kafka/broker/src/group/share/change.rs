@@ -282,7 +282,7 @@ impl ShareGroup {
                 _ => {}
             }
         }
-        self.topics_seen = None;
+        self.checked_topics_version = None;
         step.records.push(records::state_topics(step.group, self));
     }
 }

@@ -128,7 +128,7 @@ impl Coordinator {
 
     /// `None` if the id is free. A group of another type is never converted.
     pub(super) fn find_share_group(&self, id: &GroupId) -> Result<Option<&ShareGroup>, GroupError> {
-        self.check_named_and_active(id)?;
+        self.check_group_id_and_active(id)?;
         self.groups.get(id).map(|group| group.kind.of().ok_or_else(|| GroupError::other_type(id, TYPE))).transpose()
     }
 
@@ -171,7 +171,7 @@ impl ShareGroup {
         let has_changed = self.advance(step, id, subscription_changed);
 
         // Otherwise a new group would wait a whole interval for its first partitions.
-        let mut interval_ms = step.fx.group_number(step.group, "share.heartbeat.interval.ms");
+        let mut interval_ms = step.fx.group_config_u64(step.group, "share.heartbeat.interval.ms");
         if self.epoch > self.assignment_epoch || self.initialize_ms.is_some() {
             interval_ms = interval_ms.min(step.fx.settings.consumer.reconciliation_interval_ms);
         }

@@ -33,7 +33,7 @@ pub(crate) const TYPES: RecordTypes = RecordTypes {
 };
 
 pub(super) fn group_epoch(group: &GroupId, state: &ShareGroup) -> GroupRecord {
-    let value = ShareGroupMetadataValue { epoch: state.epoch, metadata_hash: state.topics_hash };
+    let value = ShareGroupMetadataValue { epoch: state.epoch, metadata_hash: state.metadata_hash };
     record(group_key(EPOCH, group), |w| value.encode(w, VERSION))
 }
 

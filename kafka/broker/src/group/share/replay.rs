@@ -25,7 +25,7 @@ impl Replay for ShareGroup {
         match record.kind {
             EPOCH => {
                 let value = ShareGroupMetadataValue::decode(reader, version)?;
-                (self.epoch, self.topics_hash) = (value.epoch, value.metadata_hash);
+                (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
             }
             ASSIGNMENT_EPOCH => {
                 let value = ShareGroupTargetAssignmentMetadataValue::decode(reader, version)?;

@@ -6,7 +6,7 @@ use crate::group::effects::Effects;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::ASSIGNED_TOPIC_BYTES;
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, NO_TOPICS_HASH, OffsetRules, Step};
+use crate::group::modern::{INITIAL_EPOCH, ModernGroup, NO_TOPICS_HASH, OffsetRules, PersistenceState, Step};
 use crate::group::records::GroupRecord;
 use crate::group::timers::Timer;
 use protocol::Uuid;
@@ -69,20 +69,20 @@ pub(crate) struct StateTopic {
 pub(crate) struct ShareGroup {
     /// Grows with every change of members, subscriptions, topics and start offsets.
     pub(super) epoch: i32,
-    pub(super) topics_hash: i64,
+    pub(super) metadata_hash: i64,
     /// The group epoch of the targets. Invariant: at most `epoch`.
     pub(super) assignment_epoch: i32,
     pub(super) assigned_wall_ms: i64,
     pub(super) members: BTreeMap<MemberId, ShareMember>,
     pub(super) topics: BTreeMap<Uuid, StateTopic>,
-    /// The value of `topics_changes` when subscriptions, topics and targets were last compared; `None` forces a
+    /// The value of `topics_version` when subscriptions, topics and targets were last compared; `None` forces a
     /// comparison.
-    pub(super) topics_seen: Option<u64>,
+    pub(super) checked_topics_version: Option<u64>,
     /// The token of the [change](super::change) in progress.
     pub(super) change: Option<u64>,
     /// No initialization is attempted before this, in monotonic milliseconds; `None` if none is needed.
     pub(super) initialize_ms: Option<u64>,
-    pub(super) journal: Journal,
+    pub(super) persistence: PersistenceState,
     /// The memory of its id and `topics`.
     pub(super) charge: Charge,
 }
@@ -92,14 +92,14 @@ impl ShareGroup {
         ShareGroup {
             epoch: INITIAL_EPOCH,
             assignment_epoch: INITIAL_EPOCH,
-            topics_hash: NO_TOPICS_HASH,
+            metadata_hash: NO_TOPICS_HASH,
             ..Self::default()
         }
     }
 }
 
 pub(super) fn restart_session(fx: &mut Effects, group: &GroupId, id: &MemberId) {
-    fx.set_timer(Timer::Session(group.clone(), id.clone()), fx.group_number(group, "share.session.timeout.ms"));
+    fx.set_timer(Timer::Session(group.clone(), id.clone()), fx.group_config_u64(group, "share.session.timeout.ms"));
 }
 
 impl ModernGroup for ShareGroup {
@@ -123,7 +123,7 @@ impl ModernGroup for ShareGroup {
         self.members.values_mut().for_each(|member| member.charge = memory.charge(member.metadata.bytes()));
     }
 
-    fn reads(&self, topic: &str) -> bool {
+    fn is_subscribed_to(&self, topic: &str) -> bool {
         self.members.values().any(|member| member.metadata.subscribes_to(topic))
     }
 
@@ -134,7 +134,7 @@ impl ModernGroup for ShareGroup {
             // An empty map keeps its first node.
             self.members = BTreeMap::new();
         }
-        self.journal.note_removed(id);
+        self.persistence.note_removed(id);
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
         self.bump_epoch(step);
     }
@@ -145,8 +145,8 @@ impl ModernGroup for ShareGroup {
         }
     }
 
-    fn journal(&mut self) -> &mut Journal {
-        &mut self.journal
+    fn persistence(&mut self) -> &mut PersistenceState {
+        &mut self.persistence
     }
 
     fn snapshot(&self, group: &GroupId) -> Vec<GroupRecord> {

@@ -42,8 +42,8 @@ impl StreamsGroup {
 
         let topology = self.check_topology(fx, request)?;
         let is_fresh = |layout: &&Arc<Layout>| {
-            self.topics_seen == Some(fx.topics_changes)
-                || layout.topics_hash == hash_topics(&fx.image, &topology.topics)
+            self.checked_topics_version == Some(fx.topics_version)
+                || layout.metadata_hash == hash_topics(&fx.image, &topology.topics)
         };
         let layout = match self.layout.as_ref().filter(is_fresh) {
             Some(layout) => layout.clone(),
@@ -55,8 +55,8 @@ impl StreamsGroup {
         }
 
         let config = AssignmentConfig {
-            standbys: fx.group_number(group, "streams.num.standby.replicas") as usize,
-            rack_tags: words_of(&fx.group_text(group, "streams.rack.aware.assignment.tags"))
+            standbys: fx.group_config_u64(group, "streams.num.standby.replicas") as usize,
+            rack_tags: words_of(&fx.group_config_str(group, "streams.rack.aware.assignment.tags"))
                 .collect::<Vec<_>>()
                 .join(","),
         };

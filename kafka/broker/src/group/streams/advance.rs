@@ -31,7 +31,7 @@ impl StreamsGroup {
             step.fx.timers.set(Timer::Assign(step.group.clone()), self.delayed_until_ms);
             return delayed("initial rebalance delay");
         }
-        let interval_ms = step.fx.group_number(step.group, "streams.assignment.interval.ms");
+        let interval_ms = step.fx.group_config_u64(step.group, "streams.assignment.interval.ms");
         if !step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             return delayed("assignment interval");
         }

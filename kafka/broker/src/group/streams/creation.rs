@@ -43,7 +43,7 @@ impl StreamsGroup {
         if now_ms < self.creation.retry_at_ms {
             return Some((status, Vec::new()));
         }
-        self.creation.retry_at_ms = now_ms + 2 * step.fx.group_number(step.group, "streams.heartbeat.interval.ms");
+        self.creation.retry_at_ms = now_ms + 2 * step.fx.group_config_u64(step.group, "streams.heartbeat.interval.ms");
 
         let config = |(name, value): (&String, &String)| CreatableTopicConfig {
             name: name.clone().into(),

@@ -25,7 +25,7 @@ pub(crate) struct DescribedStreamsGroup {
 impl Coordinator {
     /// `Ok(None)` if no streams group has that id.
     pub(crate) fn describe_streams(&self, group: &GroupId) -> Result<Option<DescribedStreamsGroup>, ErrorCode> {
-        self.check_named_and_active(group)?;
+        self.check_group_id_and_active(group)?;
         let state = self.groups.get(group).and_then(|group| group.kind.of::<StreamsGroup>());
         Ok(state.map(|state| DescribedStreamsGroup {
             state: state.state_name(),

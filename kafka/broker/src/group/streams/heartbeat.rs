@@ -135,7 +135,7 @@ impl StreamsGroup {
         // The first member starts the initial delay, so that the threads of a starting application share one
         // assignment.
         if self.members.is_empty() && self.delayed_until_ms <= now_ms {
-            self.delayed_until_ms = now_ms + step.fx.group_number(step.group, "streams.initial.rebalance.delay.ms");
+            self.delayed_until_ms = now_ms + step.fx.group_config_u64(step.group, "streams.initial.rebalance.delay.ms");
         }
 
         let member_changed = self.update_member(step, id, &admitted);
@@ -173,9 +173,9 @@ impl StreamsGroup {
             member: id.to_string(),
             epoch: member.current.epoch,
             config: Some(ClientConfig {
-                heartbeat_interval_ms: step.fx.group_number(step.group, "streams.heartbeat.interval.ms"),
-                task_offset_interval_ms: step.fx.group_number(step.group, "streams.task.offset.interval.ms"),
-                acceptable_recovery_lag: step.fx.group_number(step.group, "streams.acceptable.recovery.lag"),
+                heartbeat_interval_ms: step.fx.group_config_u64(step.group, "streams.heartbeat.interval.ms"),
+                task_offset_interval_ms: step.fx.group_config_u64(step.group, "streams.task.offset.interval.ms"),
+                acceptable_recovery_lag: step.fx.group_config_u64(step.group, "streams.acceptable.recovery.lag"),
             }),
             statuses: statuses.into_iter().flatten().collect(),
             tasks: lacks_tasks.then(|| assigned.clone()),
@@ -208,17 +208,17 @@ impl StreamsGroup {
         if self.topology.is_none() {
             step.records.push(records::topology(step.group, &topology));
         }
-        if layout.topics_hash != self.metadata.topics_hash {
+        if layout.metadata_hash != self.metadata.metadata_hash {
             self.creation = Creation::default();
             self.endpoints.on_topics_changed();
         }
 
         let validated_topology_epoch = if layout.is_ready() { topology.epoch } else { NO_TOPOLOGY };
         let metadata =
-            GroupMetadata { topics_hash: layout.topics_hash, validated_topology_epoch, config, ..self.metadata };
+            GroupMetadata { metadata_hash: layout.metadata_hash, validated_topology_epoch, config, ..self.metadata };
         self.topology = Some(topology);
         self.layout = Some(layout);
-        self.topics_seen = Some(step.fx.topics_changes);
+        self.checked_topics_version = Some(step.fx.topics_version);
         std::mem::replace(&mut self.metadata, metadata) != self.metadata
     }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     /// The hash of the topics that it was derived from.
-    pub(super) topics_hash: i64,
+    pub(super) metadata_hash: i64,
     /// The number of tasks of each subtopology, by index. Empty if source topics are missing or incorrectly
     /// partitioned.
     pub(super) task_counts: Vec<i32>,
@@ -37,10 +37,10 @@ enum Failure {
 impl Layout {
     /// Fails with STREAMS_INVALID_TOPOLOGY if partition counts cannot be derived or exceed the limits.
     pub(super) fn derive(topology: &Topology, image: &MetadataImage) -> Result<Layout, GroupError> {
-        let topics_hash = hash_topics(image, &topology.topics);
+        let metadata_hash = hash_topics(image, &topology.topics);
         match (Counts { topology, image, decided: HashMap::new() }).into_layout() {
-            Ok(layout) => Ok(Layout { topics_hash, ..layout }),
-            Err(Failure::Topics(status)) => Ok(Layout { topics_hash, obstacle: Some(status), ..Layout::default() }),
+            Ok(layout) => Ok(Layout { metadata_hash, ..layout }),
+            Err(Failure::Topics(status)) => Ok(Layout { metadata_hash, obstacle: Some(status), ..Layout::default() }),
             Err(Failure::Topology(message)) => Err(GroupError::new(ErrorCode::StreamsInvalidTopology, message)),
         }
     }

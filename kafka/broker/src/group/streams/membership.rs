@@ -58,5 +58,5 @@ impl StreamsGroup {
 }
 
 pub(super) fn restart_session(fx: &mut Effects, group: &GroupId, id: &MemberId) {
-    fx.set_timer(Timer::Session(group.clone(), id.clone()), fx.group_number(group, "streams.session.timeout.ms"));
+    fx.set_timer(Timer::Session(group.clone(), id.clone()), fx.group_config_u64(group, "streams.session.timeout.ms"));
 }

@@ -51,7 +51,7 @@ pub(super) fn group_metadata(group: &GroupId, metadata: &GroupMetadata) -> Group
     let configs = configs.into_iter().filter(|(_, value)| !value.is_empty());
     let value = GroupValue {
         epoch: metadata.epoch,
-        metadata_hash: metadata.topics_hash,
+        metadata_hash: metadata.metadata_hash,
         validated_topology_epoch: metadata.validated_topology_epoch,
         last_assignment_configs: Some(
             configs.map(|(key, value)| LastAssignmentConfig { key: key.into(), value: value.into() }).collect(),
@@ -160,7 +160,7 @@ pub(super) fn decode_group(value: &GroupValue<'_>) -> GroupMetadata {
         |key: &str| value.last_assignment_configs.iter().flatten().find(|it| it.key == key).map_or("", |it| &it.value);
     GroupMetadata {
         epoch: value.epoch,
-        topics_hash: value.metadata_hash,
+        metadata_hash: value.metadata_hash,
         validated_topology_epoch: value.validated_topology_epoch,
         config: AssignmentConfig {
             standbys: config(STANDBYS_CONFIG).parse::<u16>().map_or(0, usize::from),

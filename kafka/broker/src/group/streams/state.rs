@@ -10,7 +10,7 @@ use super::{TYPE, records};
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::{STREAMS_TASK_BYTES, TASK_PARTITION_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{INITIAL_EPOCH, Journal, ModernGroup, OffsetRules, Step};
+use crate::group::modern::{INITIAL_EPOCH, ModernGroup, OffsetRules, PersistenceState, Step};
 use crate::group::records::GroupRecord;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -30,8 +30,8 @@ pub(crate) struct StreamsGroup {
     /// The topology of the first member. It is `None` only if its record was lost.
     pub(super) topology: Option<Arc<Topology>>,
     pub(super) layout: Option<Arc<Layout>>,
-    /// `Effects::topics_changes` when `layout` was last verified.
-    pub(super) topics_seen: Option<u64>,
+    /// `Effects::topics_version` when `layout` was last verified.
+    pub(super) checked_topics_version: Option<u64>,
     pub(super) members: BTreeMap<MemberId, StreamsMember>,
     /// Invariant: exactly the members with an instance id.
     pub(super) static_members: HashMap<InstanceId, MemberId>,
@@ -43,14 +43,14 @@ pub(crate) struct StreamsGroup {
     pub(super) creation: Creation,
     /// The memory of the topology and the tasks.
     pub(super) charge: Charge,
-    journal: Journal,
+    persistence: PersistenceState,
 }
 
 /// The group epoch and the inputs of an assignment, other than members, that it stands for; one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupMetadata {
     pub(super) epoch: i32,
-    pub(super) topics_hash: i64,
+    pub(super) metadata_hash: i64,
     /// The topology's epoch if all its topics fit. Persisted, so that a loaded group is not reported as NotReady.
     pub(super) validated_topology_epoch: i32,
     pub(super) config: AssignmentConfig,
@@ -70,7 +70,7 @@ impl Default for GroupMetadata {
     fn default() -> Self {
         GroupMetadata {
             epoch: INITIAL_EPOCH,
-            topics_hash: 0,
+            metadata_hash: 0,
             validated_topology_epoch: NO_TOPOLOGY,
             config: AssignmentConfig::default(),
             description_epochs: (NO_TOPOLOGY, NO_TOPOLOGY),
@@ -132,7 +132,7 @@ impl StreamsGroup {
         self.put_metadata(id, Arc::default());
         self.put_current(id, Current::default());
         self.members.remove(id);
-        self.journal.note_removed(id);
+        self.persistence.note_removed(id);
 
         // An empty group is no longer charged for its tasks.
         if self.members.is_empty() {
@@ -193,7 +193,7 @@ impl ModernGroup for StreamsGroup {
         self.recharge(memory);
     }
 
-    fn reads(&self, topic: &str) -> bool {
+    fn is_subscribed_to(&self, topic: &str) -> bool {
         !self.members.is_empty() && self.topology.as_ref().is_some_and(|it| it.readers.contains_key(topic))
     }
 
@@ -205,8 +205,8 @@ impl ModernGroup for StreamsGroup {
         self.update_targets(step);
     }
 
-    fn journal(&mut self) -> &mut Journal {
-        &mut self.journal
+    fn persistence(&mut self) -> &mut PersistenceState {
+        &mut self.persistence
     }
 
     fn snapshot(&self, group: &GroupId) -> Vec<GroupRecord> {

@@ -15,14 +15,14 @@ fn topic(index: u64) -> Uuid {
     Uuid([index as u8 + 1; 16])
 }
 
-fn member(name: u64, topics: &[Uuid], before: PartitionSet) -> SpecMember {
+fn member(name: u64, topics: &[Uuid], previous_target: PartitionSet) -> SpecMember {
     let mut topics = topics.to_vec();
     topics.sort_unstable();
     SpecMember {
         name: format!("m{name:03}").into(),
         is_static: false,
         topics: Rc::from(topics),
-        before: Arc::new(before),
+        previous_target: Arc::new(previous_target),
     }
 }
 
@@ -57,10 +57,13 @@ fn change(rng: &mut Rng, spec: &Spec, assigned: Vec<PartitionSet>, is_same: bool
     }
     let all: Vec<Uuid> = topics.keys().copied().collect();
     let mut members = Vec::new();
-    for (old, before) in spec.members.iter().zip(assigned) {
+    for (old, previous_target) in spec.members.iter().zip(assigned) {
         let wants: Vec<Uuid> = if is_same { all.clone() } else { old.topics.to_vec() };
         if rng.below(5) > 0 {
-            members.push(SpecMember { before: Arc::new(before), ..member(0, &wants, PartitionSet::new()) });
+            members.push(SpecMember {
+                previous_target: Arc::new(previous_target),
+                ..member(0, &wants, PartitionSet::new())
+            });
             members.last_mut().unwrap().name = old.name.clone();
         }
     }
@@ -109,14 +112,14 @@ fn check_sticky(spec: &Spec, assigned: &[PartitionSet]) {
         .iter()
         .zip(assigned)
         .map(|(member, own)| {
-            partitions::iter(&member.before).filter(|(t, p)| partitions::contains(own, *t, *p)).count()
+            partitions::iter(&member.previous_target).filter(|(t, p)| partitions::contains(own, *t, *p)).count()
         })
         .sum();
     let total: usize = spec.topics.values().map(|count| *count as usize).sum();
     let quota = total / spec.members.len();
     let mut larger = total % spec.members.len();
     let mut best = 0;
-    for had in spec.members.iter().map(|member| valid(&member.before)) {
+    for had in spec.members.iter().map(|member| valid(&member.previous_target)) {
         let one_more = had > quota && larger > 0;
         larger -= usize::from(one_more);
         best += had.min(quota + usize::from(one_more));
@@ -138,7 +141,8 @@ fn uniform_over_random_histories() {
                     check_sticky(&spec, &assigned);
                 }
                 let again = spec.members.iter().zip(&assigned);
-                let again = again.map(|(m, own)| SpecMember { before: Arc::new(own.clone()), ..m.clone() }).collect();
+                let again =
+                    again.map(|(m, own)| SpecMember { previous_target: Arc::new(own.clone()), ..m.clone() }).collect();
                 let again = Spec { members: again, topics: spec.topics.clone() };
                 assert_eq!(Assignor::Uniform.assign(&again), assigned, "nothing changed and something moved");
                 spec = change(&mut rng, &spec, assigned, is_same);

@@ -109,13 +109,13 @@ fn invalid_heartbeats_are_refused() {
             change(|b| b.owned = Some(PartitionSet::from([(id_of("t"), BTreeSet::from([0]))]))),
             ErrorCode::InvalidRequest,
         ),
-        (change(|b| b.names = None), ErrorCode::InvalidRequest),
+        (change(|b| b.subscribed_topic_names = None), ErrorCode::InvalidRequest),
         (change(|b| b.epoch = -3), ErrorCode::InvalidRequest),
         (change(|b| b.epoch = -2), ErrorCode::InvalidRequest),
         (change(|b| b.assignor = Some("best".into())), ErrorCode::UnsupportedAssignor),
         (change(|b| b.regex = Some("(".into())), ErrorCode::InvalidRegularExpression),
         (change(|b| b.rack = Some("x".repeat(40_000).into())), ErrorCode::InvalidRequest),
-        (change(|b| b.names = Some(vec!["x".repeat(1 << 20).into()])), ErrorCode::InvalidRequest),
+        (change(|b| b.subscribed_topic_names = Some(vec!["x".repeat(1 << 20).into()])), ErrorCode::InvalidRequest),
         (Beat::at("a", 1), ErrorCode::GroupIdNotFound),
         (Beat::at("a", -1), ErrorCode::GroupIdNotFound),
     ]
@@ -398,7 +398,7 @@ fn group_configs_override_the_broker_within_its_bounds() {
     for (key, value) in keys.into_iter().zip(["50000", "1"]) {
         s.change_topics(&[record::config(ResourceType::Group, "g", key, Some(value))]);
     }
-    assert_eq!(keys.map(|key| s.coordinator.fx.group_number(&"g".into(), key)), [50_000, 5_000, 1_000]);
+    assert_eq!(keys.map(|key| s.coordinator.fx.group_config_u64(&"g".into(), key)), [50_000, 5_000, 1_000]);
 }
 
 #[test]
@@ -480,6 +480,6 @@ fn a_dynamic_assignment_interval_is_bounded_for_every_group_type() {
     for group_type in ["consumer", "share", "streams"] {
         let key = format!("{group_type}.assignment.interval.ms");
         s.change_topics(&[record::config(ResourceType::Broker, "", &format!("group.{key}"), Some("99999"))]);
-        assert_eq!(s.coordinator.fx.group_number(&"g".into(), &key), 15_000, "{key}");
+        assert_eq!(s.coordinator.fx.group_config_u64(&"g".into(), &key), 15_000, "{key}");
     }
 }

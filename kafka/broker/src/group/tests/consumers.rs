@@ -31,7 +31,7 @@ impl Beat {
             instance: None,
             rack: None,
             rebalance_timeout_ms: -1,
-            names: None,
+            subscribed_topic_names: None,
             regex: None,
             assignor: None,
             owned: None,
@@ -44,7 +44,10 @@ impl Beat {
     }
 
     pub(super) fn names(self, names: &[&str]) -> Self {
-        Beat(ConsumerHeartbeat { names: Some(names.iter().map(|name| Arc::from(*name)).collect()), ..self.0 })
+        Beat(ConsumerHeartbeat {
+            subscribed_topic_names: Some(names.iter().map(|name| Arc::from(*name)).collect()),
+            ..self.0
+        })
     }
 
     pub(super) fn regex(self, regex: &str) -> Self {

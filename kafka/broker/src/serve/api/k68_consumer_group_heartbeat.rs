@@ -49,7 +49,10 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         instance: body.instance_id.as_deref().map(Into::into),
         rack: body.rack_id.as_deref().map(Into::into),
         rebalance_timeout_ms: body.rebalance_timeout_ms,
-        names: body.subscribed_topic_names.as_ref().map(|names| names.iter().map(|name| Arc::from(&**name)).collect()),
+        subscribed_topic_names: body
+            .subscribed_topic_names
+            .as_ref()
+            .map(|names| names.iter().map(|name| Arc::from(&**name)).collect()),
         regex: body.subscribed_topic_regex.as_deref().map(Into::into),
         assignor: body.server_assignor.as_deref().map(Into::into),
         owned: body.topic_partitions.as_deref().map(partition_set),

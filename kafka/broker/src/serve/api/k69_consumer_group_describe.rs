@@ -118,7 +118,7 @@ fn encode_member<'a>(
     target: &PartitionSet,
 ) -> Member<'a> {
     // A member owns a partition until it has acknowledged the revocation.
-    let owned = partitions::collect(member.held());
+    let owned = partitions::collect(member.assigned_or_revoking());
 
     let metadata = &member.metadata;
     Member {
@@ -128,7 +128,7 @@ fn encode_member<'a>(
         member_epoch: member.epoch,
         client_id: (&*metadata.client_id).into(),
         client_host: (&*metadata.client_host).into(),
-        subscribed_topic_names: metadata.names.iter().map(|name| (&**name).into()).collect(),
+        subscribed_topic_names: metadata.subscribed_topic_names.iter().map(|name| (&**name).into()).collect(),
         subscribed_topic_regex: Some(metadata.regex.as_deref().unwrap_or_default().into()),
         assignment: encode_partitions(image, &owned),
         target_assignment: encode_partitions(image, target),

@@ -20,7 +20,7 @@ use std::sync::Arc;
 impl ConsumerGroup {
     /// Runs the three steps, after the member's metadata has been updated. Returns whether its assigned partitions
     /// changed.
-    pub(super) fn advance(
+    pub(super) fn update_target_and_reconcile(
         &mut self,
         step: &mut Step<'_>,
         id: &MemberId,
@@ -29,7 +29,10 @@ impl ConsumerGroup {
     ) -> bool {
         // The target assignment is stale if the subscriptions or their topics have changed, or if partitions that were
         // left out for lack of memory now fit.
-        if self.refresh_topics(step, subscription_changed) || subscription_changed || self.has_found_room(step.fx) {
+        if self.refresh_topics(step, subscription_changed)
+            || subscription_changed
+            || self.unassigned_partitions_now_fit(step.fx)
+        {
             self.bump_epoch(step);
         }
         self.assign_if_due(step);
@@ -51,7 +54,7 @@ impl ConsumerGroup {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
         }
-        let interval_ms = step.fx.group_number(step.group, "consumer.assignment.interval.ms");
+        let interval_ms = step.fx.group_config_u64(step.group, "consumer.assignment.interval.ms");
         if step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             self.assign(step);
         }
@@ -102,7 +105,7 @@ impl ConsumerGroup {
             name: member.metadata.instance.as_ref().map_or(id.as_str(), InstanceId::as_str).into(),
             is_static: member.metadata.instance.is_some(),
             topics,
-            before: self.targets.get(id).unwrap_or(&nothing).clone(),
+            previous_target: self.targets.get(id).unwrap_or(&nothing).clone(),
         };
         Spec { members: self.members.iter().zip(self.topics_by_member(image)).map(of).collect(), topics }
     }
@@ -127,7 +130,7 @@ impl ConsumerGroup {
             !self.owners.contains_key(&(topic, partition))
                 || marks::planted!("broker: assign a partition that another member holds")
         };
-        let next = reconcile::next(member, self.assignment_epoch, &target, owned, is_free);
+        let next = reconcile::next_assignment(member, self.assignment_epoch, &target, owned, is_free);
 
         // A member that cannot advance must still revoke the topics that it no longer subscribes to.
         let may_have_unsubscribed = is_stale || member.state == MemberState::Unrevoked;
@@ -169,6 +172,6 @@ impl ConsumerGroup {
         let missing = target.into_iter().flat_map(|target| super::partitions::iter(target));
         missing
             .filter(|(topic, partition)| !super::partitions::contains(&member.assigned, *topic, *partition))
-            .any(|at| self.owners.contains_key(&at))
+            .any(|partition| self.owners.contains_key(&partition))
     }
 }

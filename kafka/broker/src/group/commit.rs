@@ -2,8 +2,8 @@
 //! is durable.
 
 use super::classic::state::{ClassicGroup, State};
-use super::coordinator::Coordinator;
-use super::effects::{Continuation, Effects, Reply, append_error};
+use super::coordinator::GroupCoordinator;
+use super::effects::{Continuation, GroupContext, Reply, append_error};
 use super::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use super::limits::RECORD_TEXT_BYTES_MAX;
 use super::offsets::{Committed, Offsets, TopicPartition};
@@ -102,24 +102,24 @@ impl CommitReply {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles OffsetCommit and TxnOffsetCommit. The response waits until the offsets are durable.
     pub(crate) fn commit(&mut self, now: Now, to: RequestTicket, request: &CommitRequest) {
-        self.fx.now = now;
+        self.cx.now = now;
         let (mut reply, mut written) = self.split(request);
         if written.is_empty() {
-            return self.fx.reply(to, Reply::Commit(reply));
+            return self.cx.reply(to, Reply::Commit(reply));
         }
         let checked = self.check_commit(request).and_then(|()| self.check_size(request, &written));
         match checked.and_then(|()| self.reserve_offsets(request, &mut reply, &mut written)) {
             Ok(reserved) => {
                 let mut group = self.take_or_new(&request.group);
-                group.commit(&mut self.fx, to, request, reply, written, reserved);
+                group.commit(&mut self.cx, to, request, reply, written, reserved);
                 self.groups.insert(group.id.clone(), group);
             }
             Err(error) => {
                 reply.fail(error);
-                self.fx.reply(to, Reply::Commit(reply));
+                self.cx.reply(to, Reply::Commit(reply));
             }
         }
     }
@@ -130,7 +130,7 @@ impl Coordinator {
             return Err(ErrorCode::InvalidGroupId);
         }
         match self.groups.get(&request.group) {
-            Some(group) => group.check_commit(request, &self.fx.image),
+            Some(group) => group.check_commit(request, &self.cx.image),
             // A client with manual assignment creates the group with its first commit.
             None if request.generation < 0 => Ok(()),
             None if request.version >= GROUP_ID_NOT_FOUND_SINCE || request.transaction.is_some() => {
@@ -144,7 +144,7 @@ impl Coordinator {
     /// encoded.
     fn check_size(&self, request: &CommitRequest, written: &[Written]) -> Result<(), ErrorCode> {
         let key_bytes: usize = written.iter().map(|it| request.group.as_str().len() + it.at.topic.len()).sum();
-        if key_bytes > self.fx.settings.batch_bytes_max { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
+        if key_bytes > self.cx.settings.batch_bytes_max { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
     }
 
     /// Reserves the memory that a commit adds, so that the commits in flight cannot exceed the limit together.
@@ -168,12 +168,12 @@ impl Coordinator {
         };
 
         // A region cannot fail over without its baseline.
-        let memory = &mut self.fx.offset_memory;
+        let memory = &mut self.cx.offset_memory;
         let has_room = if group.is_some() { memory.fits_hard_limit(bytes) } else { memory.has_room(bytes) };
         if has_room || request.group.as_str() == BASELINE_GROUP {
             return Ok(memory.charge(bytes));
         }
-        memory.warn(self.fx.now.mono_ms, MemoryLimit::Offsets, "a commit of new offsets was refused");
+        memory.warn(self.cx.now.mono_ms, MemoryLimit::Offsets, "a commit of new offsets was refused");
 
         let group = group.filter(|_| producer_id.is_none()).ok_or(REFUSAL)?;
         let grows = |it: &Written| group.offsets.growth(std::iter::once((&it.at, &it.committed)), None) > 0;
@@ -209,14 +209,14 @@ impl Coordinator {
         let units = partition.metadata.encode_utf16().count();
         match partition.refused {
             Some(error) => Err(error),
-            None if units > self.fx.settings.offset_metadata_units_max => Err(ErrorCode::OffsetMetadataTooLarge),
+            None if units > self.cx.settings.offset_metadata_units_max => Err(ErrorCode::OffsetMetadataTooLarge),
             None if partition.metadata.len() > RECORD_TEXT_BYTES_MAX => Err(ErrorCode::OffsetMetadataTooLarge),
             None => Ok(()),
         }
     }
 
     fn written(&self, request: &CommitRequest, topic: &CommitTopic, partition: &CommitPartition) -> Written {
-        let now_ms = self.fx.now.wall_ms;
+        let now_ms = self.cx.now.wall_ms;
         Written {
             at: TopicPartition { topic: topic.name.clone(), partition: partition.index },
             committed: Committed {
@@ -249,7 +249,7 @@ impl Group {
 
     fn commit(
         &mut self,
-        fx: &mut Effects,
+        cx: &mut GroupContext,
         ticket: RequestTicket,
         request: &CommitRequest,
         reply: CommitReply,
@@ -258,17 +258,17 @@ impl Group {
     ) {
         // In a classic group, a commit also counts as a heartbeat.
         if let GroupKind::Classic(classic) = &self.kind {
-            classic.restart_session(fx, &request.member);
+            classic.restart_session(cx, &request.member);
         }
         let records = written.iter().map(|w| records::offset(&self.id, &w.at, &w.committed)).collect();
         if marks::planted!("broker: acknowledge a commit before it is durable") {
-            fx.reply(ticket, Reply::Commit(reply));
+            cx.reply(ticket, Reply::Commit(reply));
             return self.on_committed(written, None, Ok(()));
         }
         let producer_id = request.transaction.as_ref().map(|transaction| transaction.producer_id);
         written.iter().for_each(|w| self.offsets.begin(&w.at, producer_id));
         let pending = self.pending(Continuation::Commit { ticket, written, reply, producer_id, _reserved: reserved });
-        fx.append_in(request.transaction.clone(), self.partition, records, pending);
+        cx.append_in(request.transaction.clone(), self.partition, records, pending);
     }
 
     /// Applies the result of a commit's append. `producer_id` is set if the commit is transactional.

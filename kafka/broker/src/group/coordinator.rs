@@ -2,7 +2,7 @@
 //! method in a file of its own (`join`, `sync`, `heartbeat`, `leave`, `commit`, `fetch`, `describe`, `delete`).
 
 use super::commit;
-use super::effects::{Continuation, Effects, GroupOutput, Pending, Reply};
+use super::effects::{Continuation, GroupContext, GroupOutput, Pending, Reply};
 use super::hold::Holds;
 use super::ids::{AppendToken, GroupId, Incarnation};
 use super::modern::GroupError;
@@ -25,13 +25,13 @@ use std::sync::Arc;
 ///
 /// It does no I/O. The caller first loads its partitions (`set_partition_count`, `begin_load`, `replay`,
 /// `finish_load`). Then, in each iteration of its event loop, it passes in requests, calls
-/// [`Coordinator::handle_timers`] once [`Coordinator::next_deadline`] has passed, drains [`Coordinator::poll_output`],
-/// and reports the result of every append to [`Coordinator::appended`], in order for each partition.
+/// [`GroupCoordinator::handle_timers`] once [`GroupCoordinator::next_deadline`] has passed, drains [`GroupCoordinator::poll_output`],
+/// and reports the result of every append to [`GroupCoordinator::appended`], in order for each partition.
 ///
 /// Every request with a [`RequestTicket`](super::ids::RequestTicket) gets exactly one [`Reply`] output. For the others,
 /// the response is the return value.
 #[derive(Debug)]
-pub(crate) struct Coordinator {
+pub(crate) struct GroupCoordinator {
     /// The groups of all partitions on this shard, including partitions that are still loading.
     pub(super) groups: HashMap<GroupId, Group>,
     /// Deleted groups whose tombstones are being written. Clients no longer see them, but a failed append restores
@@ -45,20 +45,20 @@ pub(crate) struct Coordinator {
     pub(super) topics_deleted_during_load: HashMap<i32, BTreeSet<Arc<str>>>,
     /// The transactional offsets that wait for a marker, by partition of `__consumer_offsets` and producer id.
     pub(super) staged: HashMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
-    /// The outputs, timers and appends in flight.
-    pub(super) fx: Effects,
+    /// The settings, clock, metadata and memory pools, and the outputs, timers and appends in flight.
+    pub(super) cx: GroupContext,
     /// Heartbeats whose responses are held until there is something to report.
     pub(super) holds: Holds,
     pub(super) share_changes: Changes,
     next_incarnation: u64,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Creates a coordinator without partitions. `seed` must be random, and not used by any other shard or process.
     pub(crate) fn new(settings: GroupSettings, seed: u128, now: Now) -> Self {
-        let mut fx = Effects::new(settings, seed);
-        fx.now = now;
-        fx.set_timer(Timer::Expiry, fx.settings.retention_check_interval_ms);
+        let mut cx = GroupContext::new(settings, seed);
+        cx.now = now;
+        cx.set_timer(Timer::Expiry, cx.settings.retention_check_interval_ms);
         Self {
             groups: HashMap::new(),
             deleting: HashMap::new(),
@@ -66,7 +66,7 @@ impl Coordinator {
             partition_count: 0,
             topics_deleted_during_load: HashMap::new(),
             staged: HashMap::new(),
-            fx,
+            cx,
             holds: Holds::default(),
             share_changes: Changes::default(),
             next_incarnation: 0,
@@ -80,45 +80,45 @@ impl Coordinator {
 
     /// Makes a new coordinator share its memory limits for members and offsets with the node's other shards.
     pub(crate) fn sharing_memory(mut self, meters: &crate::quota::Meters) -> Self {
-        self.fx.memory.pool.share(&meters.member_bytes);
-        self.fx.offset_memory.share(&meters.offset_bytes);
+        self.cx.memory.pool.share(&meters.member_bytes);
+        self.cx.offset_memory.share(&meters.offset_bytes);
         self
     }
 
     /// The memory pool of share groups, which is separate from that of members.
     pub(crate) fn share_pool(&self) -> &Pool {
-        &self.fx.share_memory.pool
+        &self.cx.share_memory.pool
     }
 
     /// The memory pools of members and of offsets.
     pub(crate) fn pools(&self) -> [&Pool; 2] {
-        [&self.fx.memory.pool, &self.fx.offset_memory]
+        [&self.cx.memory.pool, &self.cx.offset_memory]
     }
 
     /// Switches to a new metadata image, for its topics and configurations.
     pub(crate) fn set_image(&mut self, image: Arc<MetadataImage>) {
-        if !self.fx.image.has_same_topics(&image) {
-            self.fx.topics_version += 1;
+        if !self.cx.image.has_same_topics(&image) {
+            self.cx.topics_version += 1;
         }
         if let Some(topic) = image.topic(OFFSETS_TOPIC) {
-            self.fx.settings.batch_bytes_max = usize::try_from(topic.settings.max_message_bytes).unwrap_or(0);
+            self.cx.settings.batch_bytes_max = usize::try_from(topic.settings.max_message_bytes).unwrap_or(0);
         }
-        self.fx.image = image;
+        self.cx.image = image;
     }
 
-    /// The earliest deadline for [`Coordinator::handle_timers`], in monotonic milliseconds.
+    /// The earliest deadline for [`GroupCoordinator::handle_timers`], in monotonic milliseconds.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
-        self.fx.timers.next_deadline()
+        self.cx.timers.next_deadline()
     }
 
     /// Fires every timer whose deadline has passed.
     pub(crate) fn handle_timers(&mut self, now: Now) {
-        self.fx.now = now;
+        self.cx.now = now;
 
         // Bound the loop by the number of timers that are due now. A handler may set a timer with a timeout of 0 ms,
         // which could otherwise keep this call from ever returning.
-        for _ in 0..self.fx.timers.count_due(now.mono_ms) {
-            let Some(timer) = self.fx.timers.pop_due(now.mono_ms) else { return };
+        for _ in 0..self.cx.timers.count_due(now.mono_ms) {
+            let Some(timer) = self.cx.timers.pop_due(now.mono_ms) else { return };
             self.fire(&timer);
         }
     }
@@ -141,20 +141,20 @@ impl Coordinator {
         match timer {
             Timer::Session(_, member) => match &mut group.kind {
                 GroupKind::OffsetsOnly => {}
-                GroupKind::Classic(classic) => classic.on_session_timeout(&mut self.fx, member),
+                GroupKind::Classic(classic) => classic.on_session_timeout(&mut self.cx, member),
                 GroupKind::Modern(_) => {
-                    group.on_member_timeout(&mut self.fx, member, "its session timed out");
+                    group.on_member_timeout(&mut self.cx, member, "its session timed out");
                 }
             },
             Timer::Rebalance(_, member) => {
-                group.on_member_timeout(&mut self.fx, member, "it did not revoke its partitions or rejoin in time");
+                group.on_member_timeout(&mut self.cx, member, "it did not revoke its partitions or rejoin in time");
             }
             Timer::MemberSync(_, member) => {
-                group.on_member_timeout(&mut self.fx, member, "it did not send SyncGroup in time");
+                group.on_member_timeout(&mut self.cx, member, "it did not send SyncGroup in time");
             }
-            Timer::Assign(_) => group.on_assignment_due(&mut self.fx),
-            Timer::Join(_) => group.classic_mut().into_iter().for_each(|classic| classic.on_join_timeout(&mut self.fx)),
-            Timer::Sync(_) => group.classic_mut().into_iter().for_each(|classic| classic.on_sync_timeout(&mut self.fx)),
+            Timer::Assign(_) => group.on_assignment_due(&mut self.cx),
+            Timer::Join(_) => group.classic_mut().into_iter().for_each(|classic| classic.on_join_timeout(&mut self.cx)),
+            Timer::Sync(_) => group.classic_mut().into_iter().for_each(|classic| classic.on_sync_timeout(&mut self.cx)),
             Timer::Expiry | Timer::Hold(..) => {}
         }
     }
@@ -164,13 +164,13 @@ impl Coordinator {
         loop {
             // An oversized append never reaches the log. Failing it here keeps its continuation from running in the
             // middle of the handler that issued it.
-            while let Some(token) = self.fx.pop_oversized() {
-                self.appended(self.fx.now, token, Err(ErrorCode::MessageTooLarge));
+            while let Some(token) = self.cx.pop_oversized() {
+                self.appended(self.cx.now, token, Err(ErrorCode::MessageTooLarge));
             }
 
             // Held heartbeats are checked once here, and not at each place that changes a group.
             self.recheck_holds();
-            match self.fx.pop()? {
+            match self.cx.pop()? {
                 // The coordinator sends this reply to itself, so the caller never sees it.
                 GroupOutput::Reply { to, reply: Reply::ShareIntent(result) } => self.share_intent_stored(to.0, result),
                 output => return Some(output),
@@ -183,8 +183,8 @@ impl Coordinator {
     ///
     /// The group may have been deleted or reloaded in the meantime, so it is looked up by its incarnation.
     pub(crate) fn appended(&mut self, now: Now, token: AppendToken, result: Result<(), ErrorCode>) {
-        self.fx.now = now;
-        let Some(Pending { group: id, incarnation, then }) = self.fx.take_pending(token) else { return };
+        self.cx.now = now;
+        let Some(Pending { group: id, incarnation, then }) = self.cx.take_pending(token) else { return };
         match then {
             Continuation::Nothing => {
                 if let Err(error) = result {
@@ -209,34 +209,34 @@ impl Coordinator {
                 // While the append waited for the transaction coordinator, the tombstones of a deleted topic may have
                 // overtaken it. Such offsets need tombstones of their own.
                 let staged = written.iter().filter(|_| producer_id.is_some() && result.is_ok()).map(|it| &it.at);
-                let orphans: Vec<_> = staged.filter(|at| self.fx.image.topic(&at.topic).is_none()).cloned().collect();
+                let orphans: Vec<_> = staged.filter(|at| self.cx.image.topic(&at.topic).is_none()).cloned().collect();
                 if let Some(group) = self.find_incarnation(&id, incarnation) {
                     group.on_committed(written, producer_id, result);
                 }
                 if let Some(group) = self.groups.get(&id).filter(|_| !orphans.is_empty()) {
-                    group.write_offset_tombstones(&mut self.fx, orphans);
+                    group.write_offset_tombstones(&mut self.cx, orphans);
                 }
-                self.fx.reply(ticket, Reply::Commit(commit::committed(reply, result)));
+                self.cx.reply(ticket, Reply::Commit(commit::committed(reply, result)));
             }
             Continuation::Modern { deferred } => {
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
                 if let Some(Group { kind: GroupKind::Modern(state), .. }) = group {
                     state.persistence().on_stored(&id, token, result);
                 }
-                deferred.into_iter().for_each(|deferred| deferred.complete(&mut self.fx, result));
+                deferred.into_iter().for_each(|deferred| deferred.complete(&mut self.cx, result));
             }
             Continuation::Assign { generation, assignment, .. } => {
                 self.holds.mark_changed(&id);
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
                 if let Some(group) = group.and_then(Group::classic_mut) {
-                    group.on_assignment_stored(&mut self.fx, generation, &assignment, result);
+                    group.on_assignment_stored(&mut self.cx, generation, &assignment, result);
                 }
             }
             Continuation::ReplaceStatic(replaced) => {
                 self.holds.mark_changed(&id);
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
                 if let Some(group) = group.and_then(Group::classic_mut) {
-                    group.on_replacement_stored(&mut self.fx, *replaced, result);
+                    group.on_replacement_stored(&mut self.cx, *replaced, result);
                 }
             }
         }
@@ -250,20 +250,20 @@ impl Coordinator {
         }
     }
 
-    /// Creates an Empty group. [`Coordinator::check_active`] must have passed.
+    /// Creates an Empty group. [`GroupCoordinator::check_active`] must have passed.
     #[expect(clippy::expect_used, reason = "an active group has a partition")]
     pub(super) fn new_group(&mut self, id: GroupId) -> Group {
         let partition = self.partition_of(&id).expect("checked to be active");
-        Group::new(id, self.next_incarnation(), partition, &self.fx.long_ids).charged_to(&self.fx.offset_memory)
+        Group::new(id, self.next_incarnation(), partition, &self.cx.long_ids).charged_to(&self.cx.offset_memory)
     }
 
     /// Checks that there is memory for a member to create the group. The group outlives its members until the next
     /// check for expired offsets, so it counts against the limit for offsets.
     pub(super) fn check_room_for_group(&mut self, id: &GroupId) -> Result<(), GroupError> {
-        if self.groups.contains_key(id) || self.fx.offset_memory.has_room(Offsets::new(id).bytes()) {
+        if self.groups.contains_key(id) || self.cx.offset_memory.has_room(Offsets::new(id).bytes()) {
             return Ok(());
         }
-        self.fx.offset_memory.warn(self.fx.now.mono_ms, MemoryLimit::Offsets, "a new group was refused");
+        self.cx.offset_memory.warn(self.cx.now.mono_ms, MemoryLimit::Offsets, "a new group was refused");
         let message = "groups and their offsets exceed group.offsets.bytes.max; delete unused groups, or raise it";
         Err(GroupError::new(ErrorCode::GroupMaxSizeReached, message))
     }

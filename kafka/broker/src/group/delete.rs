@@ -1,8 +1,8 @@
 //! DeleteGroups, OffsetDelete (KIP-496), and the removal of a deleted topic's offsets. A deletion writes tombstones.
 //! Until they are durable, a deleted group is hidden but kept, so that it can be restored if the append fails.
 
-use super::coordinator::Coordinator;
-use super::effects::{Continuation, Effects, Reply, append_error};
+use super::coordinator::GroupCoordinator;
+use super::effects::{Continuation, GroupContext, Reply, append_error};
 use super::ids::{GroupId, RequestTicket};
 use super::offsets::TopicPartition;
 use super::records;
@@ -38,10 +38,10 @@ impl OffsetDeleteReply {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles DeleteGroups for one group. The response waits until the tombstones are durable.
     pub(crate) fn delete_group(&mut self, now: Now, to: RequestTicket, id: &GroupId) {
-        self.fx.now = now;
+        self.cx.now = now;
         let outcome = self.check_active(id).and_then(|()| match self.groups.get(id) {
             None => Err(ErrorCode::GroupIdNotFound),
             Some(group) if !group.is_empty() => Err(ErrorCode::NonEmptyGroup),
@@ -50,7 +50,7 @@ impl Coordinator {
         match outcome {
             Ok(()) if self.modern_mut::<ShareGroup>(id).is_some() => self.delete_share_group(to, id),
             Ok(()) => self.write_group_tombstones(id, Some(to)),
-            Err(error) => self.fx.reply(to, Reply::Deleted(error)),
+            Err(error) => self.cx.reply(to, Reply::Deleted(error)),
         }
     }
 
@@ -65,23 +65,23 @@ impl Coordinator {
             GroupKind::OffsetsOnly | GroupKind::Classic(_) => tombstones.push(records::group_tombstone(id)),
         }
         for member in group.classic().iter().flat_map(|classic| classic.pending_members.keys()) {
-            self.fx.timers.cancel(Timer::Session(id.clone(), member.clone()));
+            self.cx.timers.cancel(Timer::Session(id.clone(), member.clone()));
         }
 
         // The group's own tombstones come after those of its offsets, and only the last batch completes the deletion.
-        let mut batches = records::batches(tombstones, self.fx.settings.batch_bytes_max);
+        let mut batches = records::batches(tombstones, self.cx.settings.batch_bytes_max);
         let Some(last) = batches.pop() else { unreachable!("a group has a tombstone of its own") };
         let mut offsets = offsets.into_iter();
         for batch in batches {
             let removed = offsets.by_ref().take(batch.len()).collect();
-            self.fx.append(
+            self.cx.append(
                 group.partition,
                 batch,
                 group.pending(Continuation::DeleteOffsets { removed, ticket: None }),
             );
         }
         let then = Continuation::DeleteGroup { removed: offsets.collect(), ticket };
-        self.fx.append(group.partition, last, group.pending(then));
+        self.cx.append(group.partition, last, group.pending(then));
         let previous = self.deleting.insert(group.incarnation, group);
         assert!(previous.is_none(), "an incarnation has one deletion in flight");
     }
@@ -106,7 +106,7 @@ impl Coordinator {
         });
         if let Some(ticket) = ticket {
             let error = result.err().map_or(ErrorCode::None, |e| append_error(e, ErrorCode::UnknownServerError));
-            self.fx.reply(ticket, Reply::Deleted(error));
+            self.cx.reply(ticket, Reply::Deleted(error));
         }
         let (Err(error), Some(group)) = (result, group) else { return };
         tracing::warn!(group = %group.id, ?error, "a deletion was not stored");
@@ -123,27 +123,27 @@ impl Coordinator {
 
     /// Handles OffsetDelete. The response waits until any tombstones are durable.
     pub(crate) fn delete_offsets(&mut self, now: Now, to: RequestTicket, id: &GroupId, topics: Vec<OffsetDeleteTopic>) {
-        self.fx.now = now;
+        self.cx.now = now;
         let checked = self.check_group_id_and_active(id);
         let group = self.groups.get(id).ok_or(ErrorCode::GroupIdNotFound);
         let group = checked.and(group).and_then(Group::check_offset_delete);
         let group = match group {
             Ok(group) => group,
-            Err(error) => return self.fx.reply(to, Reply::OffsetsDeleted(OffsetDeleteReply::error(error))),
+            Err(error) => return self.cx.reply(to, Reply::OffsetsDeleted(OffsetDeleteReply::error(error))),
         };
         let (reply, removed) = group.split_offset_delete(topics);
         if removed.is_empty() {
-            return self.fx.reply(to, Reply::OffsetsDeleted(reply));
+            return self.cx.reply(to, Reply::OffsetsDeleted(reply));
         }
         let tombstones = removed.iter().map(|at| records::offset_tombstone(id, at)).collect();
         let then = Continuation::DeleteOffsets { removed, ticket: Some((to, reply)) };
-        self.fx.append(group.partition, tombstones, group.pending(then));
+        self.cx.append(group.partition, tombstones, group.pending(then));
     }
 
     /// Removes a deleted topic's offsets from all groups. Otherwise a new topic with the same name would be consumed
     /// from the middle.
     pub(crate) fn on_topic_deleted(&mut self, now: Now, topic: &str) {
-        self.fx.now = now;
+        self.cx.now = now;
         for (&partition, load) in &self.partitions {
             if *load == Load::Reading {
                 self.topics_deleted_during_load.entry(partition).or_default().insert(topic.into());
@@ -151,7 +151,7 @@ impl Coordinator {
         }
         for group in self.groups.values_mut() {
             if self.partitions.get(&group.partition) == Some(&Load::Done) {
-                group.drop_topic(&mut self.fx, topic);
+                group.drop_topic(&mut self.cx, topic);
             }
         }
     }
@@ -161,7 +161,7 @@ impl Coordinator {
         let deleted = self.topics_deleted_during_load.remove(&partition).unwrap_or_default();
         for group in self.groups.values_mut().filter(|group| group.partition == partition) {
             for topic in &deleted {
-                group.drop_topic(&mut self.fx, topic);
+                group.drop_topic(&mut self.cx, topic);
             }
         }
     }
@@ -176,7 +176,7 @@ impl Coordinator {
         if let Err(error) = result {
             reply = OffsetDeleteReply::error(append_error(error, ErrorCode::UnknownServerError));
         }
-        self.fx.reply(ticket, Reply::OffsetsDeleted(reply));
+        self.cx.reply(ticket, Reply::OffsetsDeleted(reply));
     }
 }
 
@@ -212,20 +212,20 @@ impl Group {
 
     /// Removes a deleted topic's offsets from memory at once, because their tombstones fail while the log is under min
     /// ISR.
-    fn drop_topic(&mut self, fx: &mut Effects, topic: &str) {
-        self.forget_share_topic(fx, topic);
+    fn drop_topic(&mut self, cx: &mut GroupContext, topic: &str) {
+        self.forget_share_topic(cx, topic);
         let removed = self.offsets.keys_of(topic);
         self.apply_offset_tombstones(&removed, Ok(()));
-        self.write_offset_tombstones(fx, removed);
+        self.write_offset_tombstones(cx, removed);
     }
 
     /// Writes the tombstones of offsets in as many batches as necessary. No request waits for them.
-    pub(crate) fn write_offset_tombstones(&self, fx: &mut Effects, removed: Vec<TopicPartition>) {
+    pub(crate) fn write_offset_tombstones(&self, cx: &mut GroupContext, removed: Vec<TopicPartition>) {
         let tombstones = removed.iter().map(|at| records::offset_tombstone(&self.id, at)).collect();
         let mut removed = removed.into_iter();
-        for batch in records::batches(tombstones, fx.settings.batch_bytes_max) {
+        for batch in records::batches(tombstones, cx.settings.batch_bytes_max) {
             let removed = removed.by_ref().take(batch.len()).collect();
-            fx.append(self.partition, batch, self.pending(Continuation::DeleteOffsets { removed, ticket: None }));
+            cx.append(self.partition, batch, self.pending(Continuation::DeleteOffsets { removed, ticket: None }));
         }
     }
 

@@ -1,7 +1,7 @@
 //! ListGroups and DescribeGroups: groups as an administrator sees them.
 
 use super::classic::state::State;
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
 use super::ids::{GroupId, InstanceId, MemberId};
 use super::state::{Group, GroupKind};
 use crate::metadata::shadow::BASELINE_GROUP;
@@ -76,7 +76,7 @@ impl DescribeError {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// The description of `group`, or the reason why there is none.
     pub(crate) fn explain<T>(
         &self,

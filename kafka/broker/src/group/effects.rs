@@ -36,14 +36,14 @@ pub(crate) enum GroupOutput {
         /// The response.
         reply: Reply,
     },
-    /// Append the records as one batch, and call `Coordinator::appended` once they are durable or have failed. The
+    /// Append the records as one batch, and call `GroupCoordinator::appended` once they are durable or have failed. The
     /// results of one partition must be reported in the order of its appends.
     Append {
         /// Partition of `__consumer_offsets`.
         partition: i32,
         /// Never empty.
         records: Vec<GroupRecord>,
-        /// Identifies the append in `Coordinator::appended`.
+        /// Identifies the append in `GroupCoordinator::appended`.
         token: AppendToken,
         /// A transactional batch may wait for transaction verification, and later batches may overtake it.
         transaction: Option<InTransaction>,
@@ -141,7 +141,7 @@ pub(crate) struct Pending {
 
 /// The outputs, timers and appends in flight, and the context that every step of a group needs.
 #[derive(Debug)]
-pub(crate) struct Effects {
+pub(crate) struct GroupContext {
     /// The coordinator's static settings.
     pub(crate) settings: GroupSettings,
     /// The time of the current call.
@@ -169,7 +169,7 @@ pub(crate) struct Effects {
     next_token: u64,
 }
 
-impl Effects {
+impl GroupContext {
     /// Starts without outputs or timers.
     pub(crate) fn new(settings: GroupSettings, seed: u128) -> Self {
         Self {
@@ -234,12 +234,12 @@ impl Effects {
     }
 
     /// Appends a group's records as one batch, and registers its continuation. A batch that exceeds the maximum size
-    /// fails in the next [`Coordinator::poll_output`](super::coordinator::Coordinator::poll_output).
+    /// fails in the next [`GroupCoordinator::poll_output`](super::coordinator::Coordinator::poll_output).
     pub(crate) fn append(&mut self, partition: i32, records: Vec<GroupRecord>, pending: Pending) -> AppendToken {
         self.append_in(None, partition, records, pending)
     }
 
-    /// Like [`Effects::append`], optionally within a transaction.
+    /// Like [`GroupContext::append`], optionally within a transaction.
     pub(crate) fn append_in(
         &mut self,
         transaction: Option<InTransaction>,

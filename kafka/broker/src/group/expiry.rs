@@ -2,7 +2,7 @@
 //! `offsets.retention.minutes` counts from when a classic group became Empty, and otherwise from the last commit.
 
 use super::classic::state::{ClassicGroup, State};
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
 use super::ids::GroupId;
 use super::offsets::{Committed, TopicPartition};
 use super::state::{Group, GroupKind};
@@ -19,24 +19,24 @@ enum ExpiryAction {
     DeleteGroup,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Checks all groups for expiry, and schedules the next check.
     pub(crate) fn expire(&mut self) {
-        self.fx.set_timer(Timer::Expiry, self.fx.settings.retention_check_interval_ms);
+        self.cx.set_timer(Timer::Expiry, self.cx.settings.retention_check_interval_ms);
 
         // While expiry is suspended, the earliest possible time keeps all offsets. Groups without offsets are still
         // deleted.
-        let wall_ms = if self.fx.image.permits_expiry() { self.fx.now.wall_ms } else { i64::MIN };
+        let wall_ms = if self.cx.image.permits_expiry() { self.cx.now.wall_ms } else { i64::MIN };
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {
             let Some(group) = self.groups.get(&id) else { continue };
             if self.check_partition(Some(group.partition)).is_err() || !group.commits_offsets() {
                 continue;
             }
-            match group.decide_expiry(self.fx.settings.offsets_retention_ms, wall_ms) {
+            match group.decide_expiry(self.cx.settings.offsets_retention_ms, wall_ms) {
                 ExpiryAction::Keep => {}
                 ExpiryAction::DeleteGroup => self.write_group_tombstones(&id, None),
-                ExpiryAction::DeleteOffsets(removed) => group.write_offset_tombstones(&mut self.fx, removed),
+                ExpiryAction::DeleteOffsets(removed) => group.write_offset_tombstones(&mut self.cx, removed),
             }
         }
     }

@@ -1,6 +1,6 @@
 //! OffsetFetch: the durable offsets of a group. Topic ids and request versions are handled by the API layer.
 
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
 use super::ids::{GroupId, MemberId};
 use super::offsets::{Committed, TopicPartition};
 use protocol::ErrorCode;
@@ -8,17 +8,17 @@ use protocol::btree::CollectBTree;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-impl Coordinator {
+impl GroupCoordinator {
     /// The durable offset of one partition; `None` when there is none, or no such group.
     ///
-    /// Call [`Coordinator::check_active`] for the group first.
+    /// Call [`GroupCoordinator::check_active`] for the group first.
     pub(crate) fn committed_offset(&self, group: &GroupId, topic: &str, partition: i32) -> Option<&Committed> {
         self.groups.get(group)?.offsets.find(topic, partition)
     }
 
     /// All durable offsets of a group, by topic and partition.
     ///
-    /// Call [`Coordinator::check_active`] for the group first.
+    /// Call [`GroupCoordinator::check_active`] for the group first.
     pub(crate) fn committed_offsets(&self, group: &GroupId) -> Vec<(Arc<str>, i32, Committed)> {
         let Some(group) = self.groups.get(group) else { return Vec::new() };
         group
@@ -47,11 +47,11 @@ impl Coordinator {
     /// too long for the remaining memory.
     pub(crate) fn check_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
         self.check_partition(self.partition_of(group))?;
-        let fits = self.fx.long_ids.has_room_for(group.as_str()) || self.groups.contains_key(group);
+        let fits = self.cx.long_ids.has_room_for(group.as_str()) || self.groups.contains_key(group);
         if fits { Ok(()) } else { Err(ErrorCode::InvalidGroupId) }
     }
 
-    /// Like [`Coordinator::check_active`], for membership requests, which need a non-empty group id.
+    /// Like [`GroupCoordinator::check_active`], for membership requests, which need a non-empty group id.
     pub(crate) fn check_group_id_and_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
         if group.as_str().is_empty() { Err(ErrorCode::InvalidGroupId) } else { self.check_active(group) }
     }

@@ -13,7 +13,7 @@
 use super::classic::heartbeat::HeartbeatRequest;
 use super::classic::state::State;
 use super::consumer::heartbeat::ConsumerHeartbeat;
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
 use super::effects::Reply;
 use super::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use super::limits::{HOLD_IDS_BYTES_MAX, HOLD_MARGIN_MS_MIN, HOLD_MS_MIN};
@@ -139,7 +139,7 @@ fn hold_ms_for_interval(interval_ms: u64) -> u64 {
     interval_ms.saturating_sub((interval_ms / 10).max(HOLD_MARGIN_MS_MIN))
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// How long to hold a classic heartbeat that has nothing to report, or `None` to respond at once.
     pub(crate) fn hold_ms(&mut self, request: &HeartbeatRequest, heartbeat_wait: HeartbeatWait) -> Option<u64> {
         let limit_ms = self.hold_limit_ms(heartbeat_wait, &[request.group.as_str(), request.member.as_str()])?;
@@ -150,7 +150,7 @@ impl Coordinator {
         Some(ms).filter(|ms| !hold.has_disconnected && *ms >= HOLD_MS_MIN)
     }
 
-    /// Like [`Coordinator::hold_ms`], for the consumer protocol. A member that is revoking partitions is never held: it
+    /// Like [`GroupCoordinator::hold_ms`], for the consumer protocol. A member that is revoking partitions is never held: it
     /// acknowledges the revocation with its next heartbeat, and must be free to send that.
     pub(super) fn consumer_hold_ms(&mut self, request: &ConsumerHeartbeat) -> Option<u64> {
         let instance = request.instance.as_ref().map_or("", InstanceId::as_str);
@@ -158,11 +158,11 @@ impl Coordinator {
         let limit_ms = self
             .hold_limit_ms(request.heartbeat_wait, &ids)
             .filter(|_| request.heartbeat_wait == HeartbeatWait::Both)?;
-        let session_ms = self.fx.group_config_u64(&request.group, "consumer.session.timeout.ms");
+        let session_ms = self.cx.group_config_u64(&request.group, "consumer.session.timeout.ms");
         let state = self.groups.get(&request.group)?.consumer()?;
         state.members.get(&request.member).filter(|member| member.state != MemberState::Unrevoked)?;
         let hold = self.holds.member_mut(&request.group, &request.member);
-        let interval_ms = state.interval_ms(&self.fx, &request.group, &request.member);
+        let interval_ms = state.interval_ms(&self.cx, &request.group, &request.member);
         let ms = hold_ms_for_interval(interval_ms).min(limit_ms).min(session_ms / 3);
         Some(ms).filter(|ms| !hold.has_disconnected && *ms >= HOLD_MS_MIN)
     }
@@ -174,7 +174,7 @@ impl Coordinator {
         if heartbeat_wait == HeartbeatWait::None || self.holds.is_shutting_down || ids_bytes > HOLD_IDS_BYTES_MAX {
             return None;
         }
-        self.fx.hold_limit_ms()
+        self.cx.hold_limit_ms()
     }
 
     /// Holds a classic heartbeat for at most `ms`.
@@ -190,7 +190,7 @@ impl Coordinator {
 
         // A member has at most one hold. An earlier one belongs to a connection that the client has given up.
         self.release_hold(&group, &member);
-        self.fx.set_timer(Timer::Hold(group.clone(), member.clone()), ms);
+        self.cx.set_timer(Timer::Hold(group.clone(), member.clone()), ms);
         self.holds.member_mut(&group, &member).held = Some((to, heartbeat));
         self.holds.tickets.insert(to, (group, member));
     }
@@ -202,7 +202,7 @@ impl Coordinator {
 
     /// Ends a hold, because the client has sent another request or disconnected.
     pub(crate) fn end_hold(&mut self, now: Now, ticket: RequestTicket, ending: Ending) {
-        self.fx.now = now;
+        self.cx.now = now;
         let Some((group, member)) = self.holds.tickets.get(&ticket).cloned() else { return };
         if ending == Ending::Closed {
             self.holds.member_mut(&group, &member).has_disconnected = true;
@@ -212,7 +212,7 @@ impl Coordinator {
 
     /// Ends all holds and prevents new ones, because the broker is shutting down.
     pub(crate) fn end_all_holds(&mut self, now: Now) {
-        self.fx.now = now;
+        self.cx.now = now;
         self.holds.is_shutting_down = true;
         let all: Vec<_> = self.holds.tickets.values().cloned().collect();
         all.iter().for_each(|(group, member)| self.release_hold(group, member));
@@ -221,7 +221,7 @@ impl Coordinator {
     /// Ends a member's hold with a response that reports no change.
     pub(super) fn release_hold(&mut self, group: &GroupId, member: &MemberId) {
         let Some((to, heartbeat)) = self.holds.take(group, member) else { return };
-        self.fx.timers.cancel(Timer::Hold(group.clone(), member.clone()));
+        self.cx.timers.cancel(Timer::Hold(group.clone(), member.clone()));
         let reply = match &heartbeat {
             HeldHeartbeat::Classic(_) => Reply::Heartbeat(ErrorCode::None),
             HeldHeartbeat::Consumer(heartbeat) => Reply::ConsumerHeartbeat(Ok(self.unchanged_reply(heartbeat))),
@@ -256,7 +256,7 @@ impl Coordinator {
                     && let Some((to, _)) = self.holds.take(&id, member)
                 {
                     marks::reached!("broker: a delayed heartbeat was completed early");
-                    self.fx.timers.cancel(Timer::Hold(id.clone(), member.clone()));
+                    self.cx.timers.cancel(Timer::Hold(id.clone(), member.clone()));
                     replies.push(DeferredReply { to, reply });
                 }
             }
@@ -278,11 +278,11 @@ impl Coordinator {
                 // The first reply goes with the records. The others then queue behind the same append.
                 let first = replies.next();
                 if first.is_some() || !records.is_empty() {
-                    group.store(&mut self.fx, records, first);
+                    group.store(&mut self.cx, records, first);
                 }
-                replies.for_each(|deferred| group.store(&mut self.fx, Vec::new(), Some(deferred)));
+                replies.for_each(|deferred| group.store(&mut self.cx, Vec::new(), Some(deferred)));
             }
-            None => replies.for_each(|deferred| deferred.complete(&mut self.fx, Ok(()))),
+            None => replies.for_each(|deferred| deferred.complete(&mut self.cx, Ok(()))),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
 use super::ids::GroupId;
 use super::modern::{PersistenceState, cancel_timers};
 use super::records::{self, DecodedRecord};
@@ -14,14 +14,14 @@ use crate::Now;
 use crate::coordinator::Load;
 use protocol::{DecodeError, ErrorCode};
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Sets the partition count of `__consumer_offsets`, which is 0 while that topic does not exist.
     pub(crate) fn set_partition_count(&mut self, count: i32) {
         self.partition_count = count;
     }
 
-    /// Starts to load a partition. The caller passes each record to [`Coordinator::replay`], and then calls
-    /// [`Coordinator::finish_load`].
+    /// Starts to load a partition. The caller passes each record to [`GroupCoordinator::replay`], and then calls
+    /// [`GroupCoordinator::finish_load`].
     pub(crate) fn begin_load(&mut self, partition: i32) {
         let early = marks::planted!("broker: serve groups while they load");
         self.partitions.insert(partition, if early { Load::Done } else { Load::Reading });
@@ -57,7 +57,7 @@ impl Coordinator {
     pub(super) fn replayed_group(&mut self, id: &GroupId, partition: i32) -> &mut Group {
         let incarnation = self.next_incarnation();
         let new =
-            || Group::new(id.clone(), incarnation, partition, &self.fx.long_ids).charged_to(&self.fx.offset_memory);
+            || Group::new(id.clone(), incarnation, partition, &self.cx.long_ids).charged_to(&self.cx.offset_memory);
         self.groups.entry(id.clone()).or_insert_with(new)
     }
 
@@ -72,17 +72,17 @@ impl Coordinator {
 
     /// Completes the load of a partition: its groups are served, and their members' sessions restart.
     pub(crate) fn finish_load(&mut self, now: Now, partition: i32) {
-        self.fx.now = now;
+        self.cx.now = now;
         self.partitions.insert(partition, Load::Done);
         self.drop_topics_deleted_during_load(partition);
         for group in self.groups.values_mut().filter(|g| g.partition == partition) {
-            group.charge_all_to(&self.fx.memory);
+            group.charge_all_to(&self.cx.memory);
             match &mut group.kind {
                 GroupKind::OffsetsOnly => {}
-                GroupKind::Classic(classic) => classic.finish_replay(&mut self.fx),
+                GroupKind::Classic(classic) => classic.finish_replay(&mut self.cx),
                 GroupKind::Modern(state) => {
                     *state.persistence() = PersistenceState::default();
-                    state.finish_replay(&mut self.fx, &group.id);
+                    state.finish_replay(&mut self.cx, &group.id);
                 }
             }
         }
@@ -90,7 +90,7 @@ impl Coordinator {
 
     /// Drops the groups of a partition that has moved or was deleted. Waiting members get NOT_COORDINATOR.
     pub(crate) fn unload(&mut self, now: Now, partition: i32) {
-        self.fx.now = now;
+        self.cx.now = now;
         self.partitions.remove(&partition);
         self.topics_deleted_during_load.remove(&partition);
         self.staged.retain(|(of, _), _| *of != partition);
@@ -98,13 +98,13 @@ impl Coordinator {
         for (id, group) in gone.collect::<Vec<_>>() {
             self.holds.mark_changed(&id);
             for timer in [Timer::Join(id.clone()), Timer::Sync(id.clone()), Timer::Assign(id.clone())] {
-                self.fx.timers.cancel(timer);
+                self.cx.timers.cancel(timer);
             }
             match group.kind {
                 GroupKind::OffsetsOnly => {}
-                GroupKind::Classic(mut classic) => classic.end(&mut self.fx, ErrorCode::NotCoordinator),
+                GroupKind::Classic(mut classic) => classic.end(&mut self.cx, ErrorCode::NotCoordinator),
                 GroupKind::Modern(state) => {
-                    state.member_ids().for_each(|member| cancel_timers(&mut self.fx, &id, member));
+                    state.member_ids().for_each(|member| cancel_timers(&mut self.cx, &id, member));
                 }
             }
         }

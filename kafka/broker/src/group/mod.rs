@@ -33,7 +33,9 @@ mod timers;
 pub(crate) mod transactional;
 
 #[cfg(feature = "testing")]
-pub(crate) use {coordinator::Coordinator, records::DecodedRecord, settings::GroupSettings, subscription::topics_of};
+pub(crate) use {
+    coordinator::GroupCoordinator, records::DecodedRecord, settings::GroupSettings, subscription::topics_of,
+};
 
 #[doc(hidden)]
 pub use crate::compat::in_group::*;

@@ -1,13 +1,13 @@
 //! Replays the batches of `__consumer_offsets` into the coordinator.
 
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
 use super::records::{self, DecodedRecord};
 use protocol::batch::{BatchView, Limits, Marker};
 
 /// The limit on the decompressed size of a batch, which this broker or Kafka may have written.
 const BATCH_LIMITS: Limits = Limits { decompressed_bytes_max: 64 << 20 };
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Replays one batch of a loading partition. Records whose keys or values cannot be decoded are skipped, and the
     /// last such error is returned.
     pub(crate) fn replay_batch(&mut self, partition: i32, batch: &BatchView<'_>) -> Result<(), String> {
@@ -22,7 +22,7 @@ impl Coordinator {
             let record = record.map_err(|error| error.to_string())?;
 
             // An offset of a topic that has since been deleted is replayed as a tombstone.
-            let is_gone = record.headers().any(|header| records::belongs_to_deleted_topic(header, &self.fx.image));
+            let is_gone = record.headers().any(|header| records::belongs_to_deleted_topic(header, &self.cx.image));
             let (key, value) = (record.key.unwrap_or_default(), record.value.filter(|_| !is_gone));
             let taken = match batch.is_transactional().then(|| records::decode(key, value)) {
                 Some(Ok(DecodedRecord::Offset { group, at, committed: Some(committed) })) => {
@@ -62,7 +62,7 @@ mod tests {
     }
 
     fn committed_after(steps: &[Step]) -> Option<i64> {
-        let mut coordinator = Coordinator::new(GroupSettings::default(), 1, Now::default());
+        let mut coordinator = GroupCoordinator::new(GroupSettings::default(), 1, Now::default());
         coordinator.set_partition_count(1);
         coordinator.begin_load(0);
         for (offset, step) in (0..).zip(steps) {

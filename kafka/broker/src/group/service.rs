@@ -2,7 +2,7 @@
 //! [`Coordinator`].
 
 use super::classic::heartbeat::HeartbeatRequest;
-use super::coordinator::Coordinator as GroupCoordinator;
+use super::coordinator::GroupCoordinator;
 use super::effects::{GroupOutput, Reply};
 use super::ids::{AppendToken, GroupId, RequestTicket};
 use super::offsets::Committed;

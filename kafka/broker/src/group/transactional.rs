@@ -1,7 +1,7 @@
 //! Transactional offsets (KIP-98, KIP-447). They are staged once their record is durable, and become visible with their
 //! producer's COMMIT marker. Loading and active partitions use the same code.
 
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
 use super::ids::GroupId;
 use super::offsets::TopicPartition;
 use crate::partition::request::TxnVerification;
@@ -14,7 +14,7 @@ pub(crate) struct InTransaction {
     pub(crate) txn_verification: TxnVerification,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Records that the producer's next marker in this partition of `__consumer_offsets` applies to this offset.
     pub(super) fn note_staged(&mut self, partition: i32, producer_id: i64, group: &GroupId, at: &TopicPartition) {
         self.staged.entry((partition, producer_id)).or_default().entry(group.clone()).or_default().insert(at.clone());

@@ -7,7 +7,7 @@ use crate::group::classic::member::Protocol;
 use crate::group::describe::DescribedGroup;
 use crate::group::effects::{GroupOutput, Reply};
 use crate::group::ids::{GroupId, RequestTicket};
-use crate::group::{Coordinator, DecodedRecord, GroupSettings, records};
+use crate::group::{DecodedRecord, GroupCoordinator, GroupSettings, records};
 use protocol::messages::group_metadata_record::GroupMetadataValue;
 use protocol::{DecodeError, Reader, Writer};
 
@@ -75,7 +75,7 @@ pub fn load_groups(log: &[(&[u8], Option<&[u8]>)]) {
 
 /// A coordinator with one partition, its clock, and how often each request was answered.
 struct Scene {
-    coordinator: Coordinator,
+    coordinator: GroupCoordinator,
     now: Now,
     answered: Vec<u32>,
 }
@@ -83,7 +83,7 @@ struct Scene {
 impl Scene {
     fn new() -> Scene {
         let now = Now { mono_ms: 1_000, wall_ms: 1_700_000_000_000 };
-        let mut coordinator = Coordinator::new(GroupSettings::default(), 7, now);
+        let mut coordinator = GroupCoordinator::new(GroupSettings::default(), 7, now);
         coordinator.set_partition_count(1);
         coordinator.begin_load(0);
         Scene { coordinator, now, answered: Vec::new() }

@@ -2,7 +2,7 @@
 
 use super::state::ClassicGroup;
 use crate::Now;
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::state::GroupKind;
 use protocol::ErrorCode;
@@ -20,10 +20,10 @@ pub(crate) struct HeartbeatRequest {
     pub(crate) instance: Option<InstanceId>,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles Heartbeat.
     pub(crate) fn heartbeat(&mut self, now: Now, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
-        self.fx.now = now;
+        self.cx.now = now;
         let outcome = self.check_heartbeat(request);
 
         // REBALANCE_IN_PROGRESS goes to a valid member, which must not time out while it prepares to rejoin.
@@ -31,9 +31,9 @@ impl Coordinator {
             && let Some(group) = self.groups.get(&request.group)
         {
             if let Some(classic) = group.classic() {
-                classic.restart_session(&mut self.fx, &request.member);
+                classic.restart_session(&mut self.cx, &request.member);
             } else if let Some(state) = group.consumer() {
-                state.restart_session(&mut self.fx, &group.id, &request.member);
+                state.restart_session(&mut self.cx, &group.id, &request.member);
             }
         }
         outcome
@@ -50,7 +50,7 @@ impl Coordinator {
         match &group.kind {
             GroupKind::OffsetsOnly => Err(ErrorCode::UnknownMemberId),
             GroupKind::Classic(classic) => classic.check_heartbeat(request),
-            GroupKind::Modern(_) => group.check_classic_heartbeat(&mut self.fx, request),
+            GroupKind::Modern(_) => group.check_classic_heartbeat(&mut self.cx, request),
         }
     }
 }

@@ -5,8 +5,8 @@ use super::member::{Awaiting, Member, Protocol, bytes_of, memory_of};
 use super::rebalance::fail_awaiting;
 use super::state::{ClassicGroup, State};
 use crate::Now;
-use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Continuation, Effects, Reply, append_error, timeout_ms};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::effects::{Continuation, GroupContext, Reply, append_error, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::{
     MEMBER_ID_COPIES, MEMBER_ID_SUFFIX_BYTES, MEMBER_PROTOCOLS_BYTES_MAX, NEW_MEMBER_JOIN_TIMEOUT_MS,
@@ -123,12 +123,12 @@ impl JoinReply {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles JoinGroup. The response may wait for the whole join phase of a rebalance.
     pub(crate) fn join(&mut self, now: Now, to: RequestTicket, request: JoinRequest) {
-        self.fx.now = now;
+        self.cx.now = now;
         if let Err(error) = self.check_join(&request).and_then(|()| self.check_memory(&request)) {
-            return self.fx.refuse_join(to, request.member.as_str(), error);
+            return self.cx.refuse_join(to, request.member.as_str(), error);
         }
 
         // A join may start a rebalance, which the held heartbeats of the other members must report.
@@ -140,34 +140,34 @@ impl Coordinator {
         }
         let lacks_member_id = request.member.as_str().is_empty();
         if let Some(group) = self.groups.get_mut(&request.group) {
-            return group.join(&mut self.fx, to, request);
+            return group.join(&mut self.cx, to, request);
         }
 
         // Only a new member may create a group. One with an id is left over from a group that is gone, and must start
         // again.
         if !lacks_member_id {
-            return self.fx.refuse_join(to, request.member.as_str(), ErrorCode::UnknownMemberId);
+            return self.cx.refuse_join(to, request.member.as_str(), ErrorCode::UnknownMemberId);
         }
         if let Err(refused) = self.check_room_for_group(&request.group) {
-            return self.fx.refuse_join(to, "", refused.error);
+            return self.cx.refuse_join(to, "", refused.error);
         }
         let mut group = self.new_group(request.group.clone());
         let mut classic = ClassicGroup::new(&group, Some(now.wall_ms));
         if !classic.supports_protocols(&request.protocol_type, &request.protocols) {
             // Kafka creates the group anyway, but an empty group would be of no use.
-            return self.fx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol);
+            return self.cx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol);
         }
 
         // The join does not wait for this record. Members are first stored together with their assignment.
         let record = records::group_metadata(&classic, &Default::default());
-        self.fx.append(classic.partition, vec![record], classic.pending(Continuation::Nothing));
-        classic.join(&mut self.fx, to, request);
+        self.cx.append(classic.partition, vec![record], classic.pending(Continuation::Nothing));
+        classic.join(&mut self.cx, to, request);
         group.kind = GroupKind::Classic(Box::new(classic));
         self.groups.insert(group.id.clone(), group);
     }
 
     fn check_join(&self, request: &JoinRequest) -> Result<(), ErrorCode> {
-        let sessions = self.fx.settings.session_timeout_ms_min..=self.fx.settings.session_timeout_ms_max;
+        let sessions = self.cx.settings.session_timeout_ms_min..=self.cx.settings.session_timeout_ms_max;
         let bytes = bytes_of(&request.protocols);
         let group = request.group.as_str();
         if group.is_empty() || group.len() > RECORD_TEXT_BYTES_MAX {
@@ -188,46 +188,46 @@ impl Coordinator {
         let (id, instance) = (&request.member, request.instance.as_ref());
         let before = group.and_then(Group::classic).and_then(|classic| classic.member_for(id, instance));
         let charge = group.and_then(|group| group.charge_of(id, instance));
-        let has_room = self.fx.memory.has_room_for(request.member_bytes(before), charge);
-        let type_fits = self.fx.long_ids.has_room_for(&request.protocol_type)
+        let has_room = self.cx.memory.has_room_for(request.member_bytes(before), charge);
+        let type_fits = self.cx.long_ids.has_room_for(&request.protocol_type)
             || group.is_some_and(|group| group.protocol_type() == request.protocol_type);
-        if has_room && type_fits { Ok(()) } else { Err(self.fx.refuse_for_memory(&request.group)) }
+        if has_room && type_fits { Ok(()) } else { Err(self.cx.refuse_for_memory(&request.group)) }
     }
 }
 
 impl Group {
     /// Joins a classic group, which a group that only has offsets becomes first. Other types refuse the member.
-    fn join(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
+    fn join(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest) {
         if let GroupKind::OffsetsOnly = self.kind {
-            self.kind = GroupKind::Classic(Box::new(ClassicGroup::new(self, Some(fx.now.wall_ms))));
+            self.kind = GroupKind::Classic(Box::new(ClassicGroup::new(self, Some(cx.now.wall_ms))));
         }
         match self.classic_mut() {
-            Some(classic) => classic.join(fx, to, request),
-            None => fx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol),
+            Some(classic) => classic.join(cx, to, request),
+            None => cx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol),
         }
     }
 }
 
 impl ClassicGroup {
     /// Dispatches on who is joining: a member without an id, a pending member, or a current member.
-    fn join(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
+    fn join(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest) {
         let member_id = request.member.as_str();
-        if !self.has_room_for(&request.member, fx.settings.members_max) {
+        if !self.has_room_for(&request.member, cx.settings.members_max) {
             // If this is a current member, the group is over its limit and shrinks by removing it.
-            self.evict(fx, &request.member);
-            fx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
+            self.evict(cx, &request.member);
+            cx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         } else if !self.supports_protocols(&request.protocol_type, &request.protocols) {
-            fx.refuse_join(to, member_id, ErrorCode::InconsistentGroupProtocol);
+            cx.refuse_join(to, member_id, ErrorCode::InconsistentGroupProtocol);
         } else if member_id.is_empty() {
-            self.join_unknown_member(fx, to, request);
+            self.join_unknown_member(cx, to, request);
         } else if request.instance.is_none() && self.pending_members.contains_key(&request.member) {
             // The second JoinGroup of KIP-394: a pending member returns with the id that it was given.
             let id = request.member.clone();
-            self.add_new_member(fx, to, request, id);
+            self.add_new_member(cx, to, request, id);
         } else if let Err(error) = self.check_member(&request.member, request.instance.as_ref()) {
-            fx.refuse_join(to, member_id, error);
+            cx.refuse_join(to, member_id, error);
         } else {
-            self.rejoin(fx, to, request);
+            self.rejoin(cx, to, request);
         }
     }
 
@@ -247,31 +247,31 @@ impl ClassicGroup {
 
     /// Handles a member without an id. A static member is recognized by its instance id. A dynamic member first gets
     /// only its id if its version allows that, so that a lost response leaves no orphaned member behind (KIP-394).
-    fn join_unknown_member(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
-        let id = fx.ids.next(request.id_prefix());
+    fn join_unknown_member(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest) {
+        let id = cx.ids.next(request.id_prefix());
         let known = request.instance.as_ref().and_then(|i| self.static_members.get(i)).cloned();
         match (known, &request.instance) {
-            (Some(old), Some(_)) => self.replace_static(fx, to, request, &old, id),
+            (Some(old), Some(_)) => self.replace_static(cx, to, request, &old, id),
             (None, None) if request.version >= MEMBER_ID_REQUIRED_SINCE => {
-                self.add_pending_member(fx, to, &request, id)
+                self.add_pending_member(cx, to, &request, id)
             }
-            _ => self.add_new_member(fx, to, request, id),
+            _ => self.add_new_member(cx, to, request, id),
         }
     }
 
     /// Responds with MEMBER_ID_REQUIRED, and reserves the id for one session timeout.
-    fn add_pending_member(&mut self, fx: &mut Effects, to: RequestTicket, request: &JoinRequest, id: MemberId) {
+    fn add_pending_member(&mut self, cx: &mut GroupContext, to: RequestTicket, request: &JoinRequest, id: MemberId) {
         if self.pending_members.len() >= PENDING_MEMBERS_MAX {
-            return fx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
+            return cx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         }
-        fx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
-        fx.set_timer(Timer::Session(self.id.clone(), id.clone()), timeout_ms(request.session_timeout_ms));
-        let charge = fx.memory.charge(id.as_str().len() * MEMBER_ID_COPIES);
+        cx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
+        cx.set_timer(Timer::Session(self.id.clone(), id.clone()), timeout_ms(request.session_timeout_ms));
+        let charge = cx.memory.charge(id.as_str().len() * MEMBER_ID_COPIES);
         self.pending_members.insert(id, charge);
     }
 
     /// Adds a new member, and starts a rebalance or lets the member take part in the current one.
-    fn add_new_member(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest, id: MemberId) {
+    fn add_new_member(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest, id: MemberId) {
         // More members are likely to follow, so this extends the initial delay.
         if let State::PreparingRebalance { initial: Some(delay) } = &mut self.state {
             delay.has_new_member = true;
@@ -287,24 +287,24 @@ impl ClassicGroup {
             awaiting: Awaiting::Join(to),
             ..Member::default()
         };
-        member.charge_to(&id, &fx.memory);
+        member.charge_to(&id, &cx.memory);
         self.add(id.clone(), member, &request.protocol_type);
-        self.charge_protocol_type(&fx.long_ids);
+        self.charge_protocol_type(&cx.long_ids);
 
         // A new member cannot send heartbeats until its JoinGroup completes, so its own session timeout does not apply
         // yet.
-        fx.set_timer(Timer::Session(self.id.clone(), id), NEW_MEMBER_JOIN_TIMEOUT_MS);
-        self.rebalance(fx, "a member joined");
+        cx.set_timer(Timer::Session(self.id.clone(), id), NEW_MEMBER_JOIN_TIMEOUT_MS);
+        self.rebalance(cx, "a member joined");
     }
 
     /// Handles a JoinGroup of a current member. Only the leader, or a member whose protocols changed, starts a
     /// rebalance.
-    fn rejoin(&mut self, fx: &mut Effects, to: RequestTicket, request: JoinRequest) {
+    fn rejoin(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest) {
         let id = &request.member;
         let is_same = self.members.get(id).is_some_and(|m| m.protocols == request.protocols);
         let needs_rebalance = match &self.state {
             State::Empty => {
-                return fx.refuse_join(to, id.as_str(), ErrorCode::UnknownMemberId);
+                return cx.refuse_join(to, id.as_str(), ErrorCode::UnknownMemberId);
             }
             State::PreparingRebalance { .. } => true,
             State::CompletingRebalance { .. } => !is_same,
@@ -314,29 +314,29 @@ impl ClassicGroup {
 
         // The member has probably missed its response, so it gets the current generation again.
         if !needs_rebalance {
-            return fx.reply(to, Reply::Join(self.join_reply(id)));
+            return cx.reply(to, Reply::Join(self.join_reply(id)));
         }
-        self.update_member(fx, to, &request, id);
-        self.rebalance(fx, "a member rejoined");
+        self.update_member(cx, to, &request, id);
+        self.rebalance(cx, "a member rejoined");
     }
 
     /// Updates the member's protocols and timeouts, and parks its JoinGroup. An earlier request of the member that
     /// still waits fails: its connection is gone, or the client is misbehaving.
-    fn update_member(&mut self, fx: &mut Effects, to: RequestTicket, request: &JoinRequest, id: &MemberId) {
+    fn update_member(&mut self, cx: &mut GroupContext, to: RequestTicket, request: &JoinRequest, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else { return };
         let superseded = std::mem::replace(&mut member.awaiting, Awaiting::Join(to));
-        fail_awaiting(fx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
+        fail_awaiting(cx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
         member.protocols.clone_from(&request.protocols);
         member.rebalance_timeout_ms = request.rebalance_timeout_ms;
         member.session_timeout_ms = request.session_timeout_ms;
-        member.charge_to(id, &fx.memory);
+        member.charge_to(id, &cx.memory);
     }
 
     /// Handles a static member that returns without an id after a restart. It gets a new member id, and the old one is
     /// fenced (KIP-345).
     fn replace_static(
         &mut self,
-        fx: &mut Effects,
+        cx: &mut GroupContext,
         to: RequestTicket,
         request: JoinRequest,
         old: &MemberId,
@@ -346,27 +346,27 @@ impl ClassicGroup {
         let Some(mut member) = self.members.remove(old) else { return };
 
         // If the old process is still running, this error makes it stop.
-        fail_awaiting(fx, member.awaiting, old.as_str(), ErrorCode::FencedInstanceId);
+        fail_awaiting(cx, member.awaiting, old.as_str(), ErrorCode::FencedInstanceId);
         member.awaiting = Awaiting::Nothing;
-        fx.timers.cancel(Timer::Session(self.id.clone(), old.clone()));
+        cx.timers.cancel(Timer::Session(self.id.clone(), old.clone()));
 
         // Keep a copy of the old member, to restore it if the new id cannot be stored.
         let before = (old.clone(), member.clone());
         self.put_static(new.clone(), member, old);
-        self.update_member(fx, to, &request, &new);
-        self.restart_session(fx, &new);
+        self.update_member(cx, to, &request, &new);
+        self.restart_session(cx, &new);
         match &self.state {
             // The assignment is still valid, so the restart needs no rebalance. That is the purpose of static
             // membership.
             State::Stable(current) if self.select_protocol().as_ref() == Some(&current.protocol) => {
-                self.store_replacement(fx, to, &request, before, old_leader, new);
+                self.store_replacement(cx, to, &request, before, old_leader, new);
             }
             // A Stable group must switch its protocol. In CompletingRebalance, the leader may already have assigned to
             // the old id.
             State::Stable(_) | State::CompletingRebalance { .. } => {
-                self.prepare_rebalance(fx, "a static member rejoined")
+                self.prepare_rebalance(cx, "a static member rejoined")
             }
-            State::Empty | State::PreparingRebalance { .. } => self.complete_join_if_all_joined(fx),
+            State::Empty | State::PreparingRebalance { .. } => self.complete_join_if_all_joined(cx),
         }
     }
 
@@ -390,7 +390,7 @@ impl ClassicGroup {
     /// members notice nothing.
     fn store_replacement(
         &mut self,
-        fx: &mut Effects,
+        cx: &mut GroupContext,
         ticket: RequestTicket,
         request: &JoinRequest,
         old: (MemberId, Member),
@@ -402,13 +402,13 @@ impl ClassicGroup {
         let record = records::group_metadata(self, &self.assignments());
         let skips_assignment = request.version >= SKIP_ASSIGNMENT_SINCE;
         let replaced = StaticReplacement { ticket, skips_assignment, instance, old, old_leader, new };
-        fx.append(self.partition, vec![record], self.pending(Continuation::ReplaceStatic(Box::new(replaced))));
+        cx.append(self.partition, vec![record], self.pending(Continuation::ReplaceStatic(Box::new(replaced))));
     }
 
     /// Completes the JoinGroup of a restarted static member, once the append of its new id has succeeded or failed.
     pub(crate) fn on_replacement_stored(
         &mut self,
-        fx: &mut Effects,
+        cx: &mut GroupContext,
         replaced: StaticReplacement,
         result: Result<(), ErrorCode>,
     ) {
@@ -434,16 +434,16 @@ impl ClassicGroup {
             Err(error) => {
                 // The log still has the old id, so restore that member and let the client retry.
                 tracing::warn!(group = %self.id, %instance, ?error, "a static member's new id was not stored");
-                fx.timers.cancel(Timer::Session(self.id.clone(), new.clone()));
+                cx.timers.cancel(Timer::Session(self.id.clone(), new.clone()));
                 self.members.remove(&new);
                 let (old_id, member) = old;
                 self.put_static(old_id.clone(), member, &new);
-                self.restart_session(fx, &old_id);
+                self.restart_session(cx, &old_id);
                 reply = JoinReply::error("", append_error(error, ErrorCode::UnknownServerError));
             }
         }
-        self.restart_session(fx, &new);
-        fx.reply(ticket, Reply::Join(reply));
+        self.restart_session(cx, &new);
+        cx.reply(ticket, Reply::Join(reply));
     }
 }
 

@@ -5,8 +5,8 @@
 
 use super::state::ClassicGroup;
 use crate::Now;
-use crate::group::coordinator::Coordinator;
-use crate::group::effects::Effects;
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::effects::GroupContext;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
@@ -20,7 +20,7 @@ pub(crate) struct MemberIdentity {
     pub(crate) instance: Option<InstanceId>,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles LeaveGroup. Returns the result of each member in order, or an error for the whole request.
     pub(crate) fn leave(
         &mut self,
@@ -28,41 +28,41 @@ impl Coordinator {
         group: &GroupId,
         leaving: &[MemberIdentity],
     ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
-        self.fx.now = now;
+        self.cx.now = now;
         self.check_group_id_and_active(group)?;
         self.holds.mark_changed(group);
         let Some(group) = self.groups.get_mut(group) else {
             return Ok(vec![Err(ErrorCode::UnknownMemberId); leaving.len()]);
         };
         Ok(match group.classic_mut() {
-            Some(classic) => classic.leave(&mut self.fx, leaving),
-            None => group.classic_leave(&mut self.fx, leaving),
+            Some(classic) => classic.leave(&mut self.cx, leaving),
+            None => group.classic_leave(&mut self.cx, leaving),
         })
     }
 }
 
 impl ClassicGroup {
-    fn leave(&mut self, fx: &mut Effects, leaving: &[MemberIdentity]) -> Vec<Result<(), ErrorCode>> {
-        let outcomes: Vec<_> = leaving.iter().map(|leaving| self.leave_member(fx, leaving)).collect();
+    fn leave(&mut self, cx: &mut GroupContext, leaving: &[MemberIdentity]) -> Vec<Result<(), ErrorCode>> {
+        let outcomes: Vec<_> = leaving.iter().map(|leaving| self.leave_member(cx, leaving)).collect();
 
         // One rebalance covers all of them. An Empty group can only have lost pending members, and stays Empty.
         if outcomes.iter().any(Result::is_ok) && !self.is_empty() {
-            self.rebalance(fx, "a member left");
+            self.rebalance(cx, "a member left");
         }
         outcomes
     }
 
     /// Removes a static member by its instance id alone, a pending member, or a current member.
-    fn leave_member(&mut self, fx: &mut Effects, leaving: &MemberIdentity) -> Result<(), ErrorCode> {
+    fn leave_member(&mut self, cx: &mut GroupContext, leaving: &MemberIdentity) -> Result<(), ErrorCode> {
         if leaving.member.as_str().is_empty() {
             let known = leaving.instance.as_ref().and_then(|i| self.static_members.get(i));
             let id = known.cloned().ok_or(ErrorCode::UnknownMemberId)?;
-            self.evict(fx, &id);
+            self.evict(cx, &id);
         } else if self.pending_members.remove(&leaving.member).is_some() {
-            fx.timers.cancel(Timer::Session(self.id.clone(), leaving.member.clone()));
+            cx.timers.cancel(Timer::Session(self.id.clone(), leaving.member.clone()));
         } else {
             self.check_member(&leaving.member, leaving.instance.as_ref())?;
-            self.evict(fx, &leaving.member);
+            self.evict(cx, &leaving.member);
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use super::join::{JoinReply, JoinedMember};
 use super::member::{Awaiting, Member};
 use super::state::{ClassicGroup, Generation, InitialDelay, State};
 use super::sync::SyncReply;
-use crate::group::effects::{Continuation, Effects, Reply, timeout_ms};
+use crate::group::effects::{Continuation, GroupContext, Reply, timeout_ms};
 use crate::group::ids::MemberId;
 use crate::group::limits::REJOIN_WAIT_MS_MIN;
 use crate::group::records;
@@ -17,92 +17,92 @@ use std::sync::Arc;
 
 impl ClassicGroup {
     /// Reacts to a change of membership: starts a rebalance, or checks whether the current join phase is complete.
-    pub(crate) fn rebalance(&mut self, fx: &mut Effects, reason: &str) {
+    pub(crate) fn rebalance(&mut self, cx: &mut GroupContext, reason: &str) {
         if self.is_preparing() {
-            self.complete_join_if_all_joined(fx);
+            self.complete_join_if_all_joined(cx);
         } else {
-            self.prepare_rebalance(fx, reason);
+            self.prepare_rebalance(cx, reason);
         }
     }
 
     /// Starts the join phase. Members learn of it from their next heartbeat, and rejoin.
-    pub(crate) fn prepare_rebalance(&mut self, fx: &mut Effects, reason: &str) {
+    pub(crate) fn prepare_rebalance(&mut self, cx: &mut GroupContext, reason: &str) {
         assert!(!self.is_preparing(), "a rebalance begins once");
         tracing::info!(group = %self.id, generation = self.generation, from = self.state_name(), reason, "Preparing to rebalance group");
 
         // The assignment of this generation will never be delivered, so the members that wait for it must rejoin.
         if matches!(self.state, State::CompletingRebalance { .. }) {
-            self.fail_pending_syncs(fx, ErrorCode::RebalanceInProgress);
+            self.fail_pending_syncs(cx, ErrorCode::RebalanceInProgress);
         }
-        fx.timers.cancel(Timer::Sync(self.id.clone()));
+        cx.timers.cancel(Timer::Sync(self.id.clone()));
 
         // The first member would complete the join phase alone, and each further one would cause another rebalance.
         if self.is_empty() {
-            return self.begin_initial_delay(fx);
+            return self.begin_initial_delay(cx);
         }
-        self.enter(State::PreparingRebalance { initial: None }, fx.now.wall_ms);
+        self.enter(State::PreparingRebalance { initial: None }, cx.now.wall_ms);
 
         // There may be no member to wait for: the only one has just rejoined, or the last one has left.
         if self.all_joined() {
-            self.complete_join(fx);
+            self.complete_join(cx);
         } else {
-            fx.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout_ms());
+            cx.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout_ms());
         }
     }
 
     /// Starts the join phase of an Empty group, which waits `group.initial.rebalance.delay.ms` for further members.
-    fn begin_initial_delay(&mut self, fx: &mut Effects) {
+    fn begin_initial_delay(&mut self, cx: &mut GroupContext) {
         assert!(self.is_empty(), "only an Empty group has an initial delay");
-        let delay_ms = fx.settings.initial_rebalance_delay_ms;
+        let delay_ms = cx.settings.initial_rebalance_delay_ms;
         let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms);
         let initial = Some(InitialDelay { delay_ms, remaining_ms, has_new_member: false });
-        self.enter(State::PreparingRebalance { initial }, fx.now.wall_ms);
-        fx.set_timer(Timer::Join(self.id.clone()), delay_ms);
+        self.enter(State::PreparingRebalance { initial }, cx.now.wall_ms);
+        cx.set_timer(Timer::Join(self.id.clone()), delay_ms);
     }
 
     /// Ends the join phase, or extends the initial delay.
-    pub(crate) fn on_join_timeout(&mut self, fx: &mut Effects) {
+    pub(crate) fn on_join_timeout(&mut self, cx: &mut GroupContext) {
         let State::PreparingRebalance { initial } = &mut self.state else { return };
         match initial {
             // Members are still arriving, so wait again, but in total no longer than the rebalance timeout.
             Some(delay) if delay.has_new_member && delay.remaining_ms > 0 => {
-                let next_ms = fx.settings.initial_rebalance_delay_ms.min(delay.remaining_ms);
+                let next_ms = cx.settings.initial_rebalance_delay_ms.min(delay.remaining_ms);
                 let remaining_ms = delay.remaining_ms.saturating_sub(delay.delay_ms);
                 *delay = InitialDelay { delay_ms: next_ms, remaining_ms, has_new_member: false };
-                fx.set_timer(Timer::Join(self.id.clone()), next_ms);
+                cx.set_timer(Timer::Join(self.id.clone()), next_ms);
             }
-            Some(_) | None => self.complete_join(fx),
+            Some(_) | None => self.complete_join(cx),
         }
     }
 
     /// Ends the join phase once all members have joined. The initial delay runs to its end regardless.
-    pub(crate) fn complete_join_if_all_joined(&mut self, fx: &mut Effects) {
+    pub(crate) fn complete_join_if_all_joined(&mut self, cx: &mut GroupContext) {
         if self.state == (State::PreparingRebalance { initial: None }) && self.all_joined() {
-            self.complete_join(fx);
+            self.complete_join(cx);
         }
     }
 
     /// Ends the join phase, and starts the next generation with the members that have joined.
-    pub(crate) fn complete_join(&mut self, fx: &mut Effects) {
+    pub(crate) fn complete_join(&mut self, cx: &mut GroupContext) {
         assert!(self.is_preparing(), "only a join phase can be completed");
-        fx.timers.cancel(Timer::Join(self.id.clone()));
+        cx.timers.cancel(Timer::Join(self.id.clone()));
 
         // Dynamic members that have not rejoined are removed. Static members stay until their session expires
         // (KIP-345).
         let late = self.members.iter().filter(|(_, m)| !m.has_joined() && m.instance.is_none());
         for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.remove(&id);
-            fx.timers.cancel(Timer::Session(self.id.clone(), id));
+            cx.timers.cancel(Timer::Session(self.id.clone(), id));
         }
         if self.members.is_empty() {
-            self.become_empty(fx);
+            self.become_empty(cx);
         } else if self.elect_joined_leader() {
-            self.form_generation(fx);
+            self.form_generation(cx);
         } else {
             // Only absent static members are left. A generation needs a leader that is present to compute the
             // assignment.
             tracing::warn!(group = %self.id, "no member rejoined; waiting once more");
-            fx.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout_ms().max(REJOIN_WAIT_MS_MIN));
+            cx.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout_ms().max(REJOIN_WAIT_MS_MIN));
         }
     }
 
@@ -124,26 +124,26 @@ impl ClassicGroup {
     }
 
     /// Starts a generation without members. It is stored, so that a reload does not bring the old members back.
-    fn become_empty(&mut self, fx: &mut Effects) {
+    fn become_empty(&mut self, cx: &mut GroupContext) {
         assert!(self.members.is_empty(), "an Empty group has no members");
         assert!(self.leader.is_none(), "a group without members has no leader");
         self.advance_generation();
-        self.enter(State::Empty, fx.now.wall_ms);
+        self.enter(State::Empty, cx.now.wall_ms);
         tracing::info!(group = %self.id, generation = self.generation, "group is empty");
         let record = records::group_metadata(self, &HashMap::new());
-        fx.append(self.partition, vec![record], self.pending(Continuation::Nothing));
+        cx.append(self.partition, vec![record], self.pending(Continuation::Nothing));
     }
 
     /// Starts the sync phase: selects the protocol, and responds to every waiting JoinGroup.
     #[expect(clippy::expect_used, reason = "a member is only let in with a protocol that all others support")]
-    fn form_generation(&mut self, fx: &mut Effects) {
+    fn form_generation(&mut self, cx: &mut GroupContext) {
         assert!(self.is_preparing(), "a generation begins at the end of a join phase");
         debug_assert!(self.members.iter().any(|(id, m)| self.is_leader(id) && m.has_joined()), "the leader has joined");
         self.advance_generation();
         let protocol = self.select_protocol().expect("members share a protocol");
         let pending_sync = self.members.keys().cloned().collect_set();
         let current = Generation { protocol, pending_sync };
-        self.enter(State::CompletingRebalance { current, is_storing_assignment: false }, fx.now.wall_ms);
+        self.enter(State::CompletingRebalance { current, is_storing_assignment: false }, cx.now.wall_ms);
         if self.members.len() > 1 {
             marks::reached!("broker: a generation of several members formed");
         }
@@ -151,24 +151,24 @@ impl ClassicGroup {
 
         // Sessions did not expire while the requests waited, so each member gets a full timeout from now on.
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
-            self.respond_to_join(fx, &id);
-            self.restart_session(fx, &id);
+            self.respond_to_join(cx, &id);
+            self.restart_session(cx, &id);
         }
         debug_assert_eq!(self.joined_count(), 0, "no JoinGroup waits after the join phase");
 
         // Heartbeats succeed in the sync phase. Without this deadline, a leader that never sends SyncGroup would block
         // the group.
-        fx.set_timer(Timer::Sync(self.id.clone()), self.rebalance_timeout_ms());
+        cx.set_timer(Timer::Sync(self.id.clone()), self.rebalance_timeout_ms());
     }
 
     /// Responds to a member's waiting JoinGroup, if it has one, with the new generation.
-    fn respond_to_join(&mut self, fx: &mut Effects, id: &MemberId) {
+    fn respond_to_join(&mut self, cx: &mut GroupContext, id: &MemberId) {
         let reply = self.join_reply(id);
         let Some(member) = self.members.get_mut(id) else { return };
         member.is_new = false;
         if let Awaiting::Join(ticket) = member.awaiting {
             member.awaiting = Awaiting::Nothing;
-            fx.reply(ticket, Reply::Join(reply));
+            cx.reply(ticket, Reply::Join(reply));
         }
     }
 
@@ -198,52 +198,52 @@ impl ClassicGroup {
     }
 
     /// Fails all waiting SyncGroup requests, and clears every member's assignment.
-    pub(crate) fn fail_pending_syncs(&mut self, fx: &mut Effects, error: ErrorCode) {
+    pub(crate) fn fail_pending_syncs(&mut self, cx: &mut GroupContext, error: ErrorCode) {
         let empty: Arc<[u8]> = Arc::from([]);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };
             member.assignment = empty.clone();
             if let Awaiting::Sync(ticket) = member.awaiting {
                 member.awaiting = Awaiting::Nothing;
-                fx.reply(ticket, Reply::Sync(SyncReply::error(error)));
-                self.restart_session(fx, &id);
+                cx.reply(ticket, Reply::Sync(SyncReply::error(error)));
+                self.restart_session(cx, &id);
             }
         }
     }
 
     /// Removes a member or pending member, and cancels its session timer. Its waiting request fails with
     /// UNKNOWN_MEMBER_ID, so that the client joins again as a new member.
-    pub(crate) fn evict(&mut self, fx: &mut Effects, id: &MemberId) {
-        fx.timers.cancel(Timer::Session(self.id.clone(), id.clone()));
+    pub(crate) fn evict(&mut self, cx: &mut GroupContext, id: &MemberId) {
+        cx.timers.cancel(Timer::Session(self.id.clone(), id.clone()));
         if let Some(member) = self.remove(id) {
-            fail_awaiting(fx, member.awaiting, "", ErrorCode::UnknownMemberId);
+            fail_awaiting(cx, member.awaiting, "", ErrorCode::UnknownMemberId);
         }
     }
 
     /// Tears the group down for a conversion or an unload. Waiting requests fail with `error`, so their members rejoin
     /// and find the converted group or the new coordinator.
-    pub(crate) fn end(&mut self, fx: &mut Effects, error: ErrorCode) {
+    pub(crate) fn end(&mut self, cx: &mut GroupContext, error: ErrorCode) {
         for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
-            fx.timers.cancel(timer);
+            cx.timers.cancel(timer);
         }
         for member in self.members.keys().chain(self.pending_members.keys()) {
-            fx.timers.cancel(Timer::Session(self.id.clone(), member.clone()));
+            cx.timers.cancel(Timer::Session(self.id.clone(), member.clone()));
         }
         for (id, member) in std::mem::take(&mut self.members) {
-            fail_awaiting(fx, member.awaiting, id.as_str(), error);
+            fail_awaiting(cx, member.awaiting, id.as_str(), error);
         }
     }
 
     /// Restarts the member's session timeout.
-    pub(crate) fn restart_session(&self, fx: &mut Effects, id: &MemberId) {
+    pub(crate) fn restart_session(&self, cx: &mut GroupContext, id: &MemberId) {
         if let Some(member) = self.members.get(id) {
             let timer = Timer::Session(self.id.clone(), id.clone());
-            fx.set_timer(timer, timeout_ms(member.session_timeout_ms));
+            cx.set_timer(timer, timeout_ms(member.session_timeout_ms));
         }
     }
 
     /// Removes a member or pending member whose session has expired.
-    pub(crate) fn on_session_timeout(&mut self, fx: &mut Effects, id: &MemberId) {
+    pub(crate) fn on_session_timeout(&mut self, cx: &mut GroupContext, id: &MemberId) {
         // A member whose request waits stays. Its session restarts when it gets the response.
         if !self.pending_members.contains_key(id)
             && self.members.get(id).is_none_or(Member::is_exempt_from_session_timeout)
@@ -252,37 +252,37 @@ impl ClassicGroup {
         }
         tracing::info!(group = %self.id, member = %id, "member timed out");
         let was_member = self.members.contains_key(id);
-        self.evict(fx, id);
+        self.evict(cx, id);
         if self.is_preparing() {
             // The join phase may have been waiting only for this member. As in Kafka, this ends even the initial delay.
             if self.all_joined() {
-                self.complete_join(fx);
+                self.complete_join(cx);
             }
         } else if was_member {
             // Its partitions need a new owner. A pending member had none, so its timeout causes no rebalance.
-            self.prepare_rebalance(fx, "a member timed out");
+            self.prepare_rebalance(cx, "a member timed out");
         }
     }
 
     /// Removes the members that have not sent SyncGroup in this generation, and rebalances.
-    pub(crate) fn on_sync_timeout(&mut self, fx: &mut Effects) {
+    pub(crate) fn on_sync_timeout(&mut self, cx: &mut GroupContext) {
         let Some(current) = self.generation_mut() else { return };
         let overdue: Vec<MemberId> = current.pending_sync.iter().cloned().collect();
         if overdue.is_empty() {
             return;
         }
         for id in &overdue {
-            self.evict(fx, id);
+            self.evict(cx, id);
         }
-        self.prepare_rebalance(fx, "members did not send SyncGroup in time");
+        self.prepare_rebalance(cx, "members did not send SyncGroup in time");
     }
 }
 
 /// Fails a member's waiting request. `member_id` goes into the response to a JoinGroup.
-pub(crate) fn fail_awaiting(fx: &mut Effects, awaiting: Awaiting, member_id: &str, error: ErrorCode) {
+pub(crate) fn fail_awaiting(cx: &mut GroupContext, awaiting: Awaiting, member_id: &str, error: ErrorCode) {
     match awaiting {
         Awaiting::Nothing => {}
-        Awaiting::Join(ticket) => fx.refuse_join(ticket, member_id, error),
-        Awaiting::Sync(ticket) => fx.reply(ticket, Reply::Sync(SyncReply::error(error))),
+        Awaiting::Join(ticket) => cx.refuse_join(ticket, member_id, error),
+        Awaiting::Sync(ticket) => cx.reply(ticket, Reply::Sync(SyncReply::error(error))),
     }
 }

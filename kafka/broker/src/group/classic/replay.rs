@@ -2,7 +2,7 @@
 
 use super::member::{Member, Protocol};
 use super::state::{ClassicGroup, Generation, State};
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::{InstanceId, MemberId};
 use crate::group::state::Group;
 use protocol::btree::CollectBTree;
@@ -35,11 +35,11 @@ impl ClassicGroup {
     }
 
     /// Completes the load. Every member gets a full session timeout in which to find this coordinator.
-    pub(crate) fn finish_replay(&mut self, fx: &mut Effects) {
-        self.charge_protocol_type(&fx.long_ids);
-        self.members.keys().for_each(|id| self.restart_session(fx, id));
-        if self.members.len() > fx.settings.members_max {
-            self.prepare_rebalance(fx, "the group is larger than group.max.size");
+    pub(crate) fn finish_replay(&mut self, cx: &mut GroupContext) {
+        self.charge_protocol_type(&cx.long_ids);
+        self.members.keys().for_each(|id| self.restart_session(cx, id));
+        if self.members.len() > cx.settings.members_max {
+            self.prepare_rebalance(cx, "the group is larger than group.max.size");
         }
     }
 }

@@ -4,8 +4,8 @@ use super::member::Awaiting;
 use super::rebalance::fail_awaiting;
 use super::state::{ClassicGroup, State};
 use crate::Now;
-use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Continuation, Effects, Reply, append_error};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::effects::{Continuation, GroupContext, Reply, append_error};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::MEMBER_OVERHEAD_BYTES;
 use crate::group::records;
@@ -54,10 +54,10 @@ impl SyncReply {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles SyncGroup. The response waits until the leader has sent the assignment and it is durable.
     pub(crate) fn sync(&mut self, now: Now, to: RequestTicket, request: SyncRequest) {
-        self.fx.now = now;
+        self.cx.now = now;
         let refusal = match self.check_group_id_and_active(&request.group) {
             // The load restores only generations that had an assignment, so the member must rejoin to find out where it
             // stands.
@@ -67,15 +67,15 @@ impl Coordinator {
         };
         let group = self.groups.get_mut(&request.group);
         match (refusal, group) {
-            (Some(error), _) => self.fx.reply(to, Reply::Sync(SyncReply::error(error))),
-            (None, None) => self.fx.reply(to, Reply::Sync(SyncReply::error(ErrorCode::UnknownMemberId))),
+            (Some(error), _) => self.cx.reply(to, Reply::Sync(SyncReply::error(error))),
+            (None, None) => self.cx.reply(to, Reply::Sync(SyncReply::error(ErrorCode::UnknownMemberId))),
             (None, Some(group)) => match &mut group.kind {
-                GroupKind::OffsetsOnly => self.fx.reply(to, Reply::Sync(SyncReply::error(ErrorCode::UnknownMemberId))),
+                GroupKind::OffsetsOnly => self.cx.reply(to, Reply::Sync(SyncReply::error(ErrorCode::UnknownMemberId))),
                 GroupKind::Classic(classic) => match classic.check_sync(&request) {
-                    Ok(()) => classic.sync(&mut self.fx, to, request),
-                    Err(error) => self.fx.reply(to, Reply::Sync(SyncReply::error(error))),
+                    Ok(()) => classic.sync(&mut self.cx, to, request),
+                    Err(error) => self.cx.reply(to, Reply::Sync(SyncReply::error(error))),
                 },
-                GroupKind::Modern(_) => group.classic_sync(&mut self.fx, to, &request),
+                GroupKind::Modern(_) => group.classic_sync(&mut self.cx, to, &request),
             },
         }
     }
@@ -101,37 +101,37 @@ impl ClassicGroup {
     }
 
     /// Handles a request that has passed `check_sync`.
-    fn sync(&mut self, fx: &mut Effects, to: RequestTicket, request: SyncRequest) {
+    fn sync(&mut self, cx: &mut GroupContext, to: RequestTicket, request: SyncRequest) {
         assert!(self.protocol().is_some(), "a checked SyncGroup belongs to a generation with members");
         let id = request.member.clone();
-        self.mark_synced(fx, &id);
+        self.mark_synced(cx, &id);
         if let State::Stable(_) = self.state {
             // The assignment is already durable, so the member is late or is retrying. Restart its session, because
             // the client starts its own session timer with this response.
-            self.restart_session(fx, &id);
-            return fx.reply(to, Reply::Sync(self.sync_reply(&id)));
+            self.restart_session(cx, &id);
+            return cx.reply(to, Reply::Sync(self.sync_reply(&id)));
         }
 
         // Every member waits for the assignment to be durable, the leader included.
         if let Some(member) = self.members.get_mut(&id) {
             let superseded = std::mem::replace(&mut member.awaiting, Awaiting::Sync(to));
-            fail_awaiting(fx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
+            fail_awaiting(cx, superseded, id.as_str(), ErrorCode::RebalanceInProgress);
         }
         if self.is_leader(&id) {
-            self.store_assignment(fx, request);
+            self.store_assignment(cx, request);
         }
     }
 
-    fn mark_synced(&mut self, fx: &mut Effects, id: &MemberId) {
+    fn mark_synced(&mut self, cx: &mut GroupContext, id: &MemberId) {
         let Some(current) = self.generation_mut() else { return };
         current.pending_sync.remove(id);
         if current.pending_sync.is_empty() {
-            fx.timers.cancel(Timer::Sync(self.id.clone()));
+            cx.timers.cancel(Timer::Sync(self.id.clone()));
         }
     }
 
     /// Appends the leader's assignment, once per generation. Members that it omits get an empty one.
-    fn store_assignment(&mut self, fx: &mut Effects, request: SyncRequest) {
+    fn store_assignment(&mut self, cx: &mut GroupContext, request: SyncRequest) {
         assert!(self.is_leader(&request.member), "only the leader's assignment is stored");
         let State::CompletingRebalance { is_storing_assignment, .. } = &mut self.state else { return };
 
@@ -149,31 +149,31 @@ impl ClassicGroup {
         // An assignment that averages at most `MEMBER_OVERHEAD_BYTES` per member is always accepted, so that the group
         // can rebalance even at the memory limit. Each member is already charged that much, which bounds the excess.
         let is_small = before + more <= self.members.len() * MEMBER_OVERHEAD_BYTES;
-        if !is_small && !fx.memory.pool.fits_hard_limit(more) {
-            let error = fx.refuse_for_memory(&self.id);
+        if !is_small && !cx.memory.pool.fits_hard_limit(more) {
+            let error = cx.refuse_for_memory(&self.id);
 
             // Clients raise this error to the application, so only the leader gets it. The others rejoin.
             if let Some(leader) = self.members.get_mut(&request.member)
                 && let Awaiting::Sync(ticket) = leader.awaiting
             {
                 leader.awaiting = Awaiting::Nothing;
-                fx.reply(ticket, Reply::Sync(SyncReply::error(error)));
-                self.restart_session(fx, &request.member);
+                cx.reply(ticket, Reply::Sync(SyncReply::error(error)));
+                self.restart_session(cx, &request.member);
             }
-            return self.prepare_rebalance(fx, "the assignment exceeds group.members.bytes.max");
+            return self.prepare_rebalance(cx, "the assignment exceeds group.members.bytes.max");
         }
 
         // Members get the assignment only once it is durable, so that a new coordinator knows what they own.
         let record = records::group_metadata(self, &assignment);
         let then =
-            Continuation::Assign { generation: self.generation, assignment, _reserved: fx.memory.pool.charge(more) };
-        fx.append(self.partition, vec![record], self.pending(then));
+            Continuation::Assign { generation: self.generation, assignment, _reserved: cx.memory.pool.charge(more) };
+        cx.append(self.partition, vec![record], self.pending(then));
     }
 
     /// Completes the sync phase once the append of the assignment has succeeded or failed.
     pub(crate) fn on_assignment_stored(
         &mut self,
-        fx: &mut Effects,
+        cx: &mut GroupContext,
         generation: i32,
         assignment: &HashMap<MemberId, Arc<[u8]>>,
         result: Result<(), ErrorCode>,
@@ -187,29 +187,29 @@ impl ClassicGroup {
         match result {
             Ok(()) => {
                 let current = current.clone();
-                self.enter(State::Stable(current), fx.now.wall_ms);
-                self.propagate_assignment(fx, assignment);
+                self.enter(State::Stable(current), cx.now.wall_ms);
+                self.propagate_assignment(cx, assignment);
             }
             Err(error) => {
                 tracing::warn!(group = %self.id, generation, ?error, "the assignment was not stored");
-                self.fail_pending_syncs(fx, append_error(error, ErrorCode::UnknownServerError));
-                self.prepare_rebalance(fx, "the assignment was not stored");
+                self.fail_pending_syncs(cx, append_error(error, ErrorCode::UnknownServerError));
+                self.prepare_rebalance(cx, "the assignment was not stored");
             }
         }
     }
 
     /// Gives each member its assignment, and responds to the waiting SyncGroup requests.
-    fn propagate_assignment(&mut self, fx: &mut Effects, assignment: &HashMap<MemberId, Arc<[u8]>>) {
+    fn propagate_assignment(&mut self, cx: &mut GroupContext, assignment: &HashMap<MemberId, Arc<[u8]>>) {
         assert!(matches!(self.state, State::Stable(_)), "members get only a durable assignment");
         let nothing: Arc<[u8]> = Arc::from([]);
         for id in self.members.keys().cloned().collect::<Vec<_>>() {
             let Some(member) = self.members.get_mut(&id) else { continue };
             member.assignment = assignment.get(&id).unwrap_or(&nothing).clone();
-            member.charge_to(&id, &fx.memory);
+            member.charge_to(&id, &cx.memory);
             if let Awaiting::Sync(ticket) = member.awaiting {
                 member.awaiting = Awaiting::Nothing;
-                fx.reply(ticket, Reply::Sync(self.sync_reply(&id)));
-                self.restart_session(fx, &id);
+                cx.reply(ticket, Reply::Sync(self.sync_reply(&id)));
+                self.restart_session(cx, &id);
             }
         }
     }

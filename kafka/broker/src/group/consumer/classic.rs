@@ -14,8 +14,8 @@ use crate::group::classic::join::{JoinReply, JoinRequest, MEMBER_ID_REQUIRED_SIN
 use crate::group::classic::leave::MemberIdentity;
 use crate::group::classic::member::{Protocol, bytes_of};
 use crate::group::classic::sync::{SyncReply, SyncRequest};
-use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Effects, Reply, timeout_ms};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::effects::{GroupContext, Reply, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::modern::{
     DeferredReply, MemberState, Step, check_id_lengths, check_member_record, reported_or_previous,
@@ -24,31 +24,31 @@ use crate::group::state::{CONSUMER, Group};
 use crate::group::timers::Timer;
 use protocol::ErrorCode;
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles JoinGroup for a consumer group. Returns false if the group is of another type or does not exist, in
     /// which case the caller must handle the request. An empty consumer or streams group becomes a classic group first.
     pub(crate) fn join_consumer_group(&mut self, to: RequestTicket, request: &JoinRequest) -> bool {
         let Some(group) = self.groups.get_mut(&request.group) else { return false };
-        group.become_classic(&mut self.fx);
+        group.become_classic(&mut self.cx);
         let Some(state) = group.consumer() else { return false };
 
-        let (id, joining) = match state.check_classic_join(&mut self.fx, request) {
+        let (id, joining) = match state.check_classic_join(&mut self.cx, request) {
             Ok(admitted) => admitted,
             Err(ErrorCode::MemberIdRequired) => {
                 // A consumer group accepts any member id, so it need not remember this one as pending.
-                let id = self.fx.ids.next(&request.client_id);
-                self.fx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
+                let id = self.cx.ids.next(&request.client_id);
+                self.cx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
                 return true;
             }
             Err(error) => {
-                self.fx.refuse_join(to, "", error);
+                self.cx.refuse_join(to, "", error);
                 return true;
             }
         };
         let replaces_consumer = matches!(&joining, JoinKind::Replacing(old) if state.members.get(old).is_some_and(|member| !member.is_classic()));
 
         let Some(state) = group.kind.of_mut::<ConsumerGroup>() else { return false };
-        let mut step = Step::new(&mut self.fx, &group.id);
+        let mut step = Step::new(&mut self.cx, &group.id);
         if let JoinKind::Replacing(old) = joining {
             state.replace(&mut step, &old, &id);
         }
@@ -58,9 +58,9 @@ impl Coordinator {
 
         // The replaced member may have been the last one that used the consumer protocol.
         if replaces_consumer {
-            group.store_and_maybe_downgrade(&mut self.fx, records, deferred);
+            group.store_and_maybe_downgrade(&mut self.cx, records, deferred);
         } else {
-            group.store(&mut self.fx, records, deferred);
+            group.store(&mut self.cx, records, deferred);
         }
         true
     }
@@ -69,15 +69,19 @@ impl Coordinator {
 impl ConsumerGroup {
     /// Validates a JoinGroup. Returns the member's id, and whether it replaces a static member. It may generate an id,
     /// but changes nothing else.
-    fn check_classic_join(&self, fx: &mut Effects, request: &JoinRequest) -> Result<(MemberId, JoinKind), ErrorCode> {
+    fn check_classic_join(
+        &self,
+        cx: &mut GroupContext,
+        request: &JoinRequest,
+    ) -> Result<(MemberId, JoinKind), ErrorCode> {
         let lacks_member_id = request.member.as_str().is_empty();
-        if fx.settings.consumer.migration.is_disabled() {
+        if cx.settings.consumer.migration.is_disabled() {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         if &*request.protocol_type != CONSUMER || !self.supports(&request.member, &request.protocols) {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        if bytes_of(&request.protocols) > fx.settings.batch_bytes_max {
+        if bytes_of(&request.protocols) > cx.settings.batch_bytes_max {
             return Err(ErrorCode::InvalidRequest);
         }
         if lacks_member_id && request.instance.is_none() && request.version >= MEMBER_ID_REQUIRED_SINCE {
@@ -90,20 +94,20 @@ impl ConsumerGroup {
         if !lacks_member_id && request.instance.is_some() {
             self.find(&request.group, &request.member, request.instance.as_ref()).map_err(|refused| refused.error)?;
         }
-        let id = if lacks_member_id { fx.ids.next(request.id_prefix()) } else { request.member.clone() };
+        let id = if lacks_member_id { cx.ids.next(request.id_prefix()) } else { request.member.clone() };
         let joining = self.check_instance(&id, request.instance.as_ref(), true).map_err(|refused| refused.error)?;
         let is_new_member = joining == JoinKind::Direct && !self.members.contains_key(&id);
-        if is_new_member && self.members.len() >= fx.settings.consumer.members_max {
+        if is_new_member && self.members.len() >= cx.settings.consumer.members_max {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
 
         let before = self.member_for(&id, request.instance.as_ref());
-        let (metadata, _) = metadata_of_join(fx, before.map(|member| &member.metadata), request);
+        let (metadata, _) = metadata_of_join(cx, before.map(|member| &member.metadata), request);
         let charge = before.map(|member| &member.charge);
         check_id_lengths(metadata.subscribed_topic_names.iter().map(|name| &**name))
-            .and_then(|()| check_member_record(fx, &records::member(&request.group, &id, &metadata)))
-            .and_then(|()| fx.check_memory(&request.group, metadata.bytes(&id), charge))
-            .and_then(|()| memory::check_subscription(fx, &request.group, Some(self), &metadata, None))
+            .and_then(|()| check_member_record(cx, &records::member(&request.group, &id, &metadata)))
+            .and_then(|()| cx.check_memory(&request.group, metadata.bytes(&id), charge))
+            .and_then(|()| memory::check_subscription(cx, &request.group, Some(self), &metadata, None))
             .map_err(|refused| refused.error)?;
         Ok((id, joining))
     }
@@ -119,15 +123,15 @@ impl ConsumerGroup {
     /// Runs a validated JoinGroup as a heartbeat. Unlike in a classic group, it does not wait for the other members.
     fn classic_join(&mut self, step: &mut Step<'_>, id: &MemberId, request: &JoinRequest) -> JoinReply {
         let before = self.members.get(id).map(|member| &member.metadata);
-        let (metadata, owned) = metadata_of_join(step.fx, before, request);
+        let (metadata, owned) = metadata_of_join(step.cx, before, request);
         let subscription_changed = self.update(step, id, metadata);
         self.update_target_and_reconcile(step, id, subscription_changed, Some(&owned));
 
         // The member has rejoined in time, and must now fetch its assignment in time.
-        step.fx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
-        self.restart_session(step.fx, step.group, id);
+        step.cx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
+        self.restart_session(step.cx, step.group, id);
         let sync = Timer::MemberSync(step.group.clone(), id.clone());
-        step.fx.set_timer(sync, timeout_ms(request.rebalance_timeout_ms));
+        step.cx.set_timer(sync, timeout_ms(request.rebalance_timeout_ms));
         JoinReply {
             error: ErrorCode::None,
             generation: self.members.get(id).map_or(-1, |member| member.epoch),
@@ -154,17 +158,17 @@ impl ConsumerGroup {
     }
 
     /// Starts the member's deadline for rejoining. Repeated heartbeats do not extend it.
-    fn await_join(&self, fx: &mut Effects, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
+    fn await_join(&self, cx: &mut GroupContext, group: &GroupId, id: &MemberId, member: &ConsumerMember) {
         let timer = Timer::Rebalance(group.clone(), id.clone());
-        if !fx.timers.is_set(&timer) {
-            fx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms));
+        if !cx.timers.is_set(&timer) {
+            cx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms));
         }
     }
 }
 
 /// The member's metadata and its owned partitions, according to a JoinGroup.
 fn metadata_of_join(
-    fx: &Effects,
+    cx: &GroupContext,
     before: Option<&MemberMetadata>,
     request: &JoinRequest,
 ) -> (MemberMetadata, PartitionSet) {
@@ -186,18 +190,18 @@ fn metadata_of_join(
             protocols: request.protocols.clone().into(),
         }),
     };
-    (metadata, migrate::ids_of(&subscription.owned_partitions, &fx.image))
+    (metadata, migrate::ids_of(&subscription.owned_partitions, &cx.image))
 }
 
 impl Group {
     /// Handles SyncGroup for a consumer group. The response waits until the assignment in it is durable.
-    pub(crate) fn classic_sync(&mut self, fx: &mut Effects, to: RequestTicket, request: &SyncRequest) {
-        let outcome = self.try_sync(fx, request);
+    pub(crate) fn classic_sync(&mut self, cx: &mut GroupContext, to: RequestTicket, request: &SyncRequest) {
+        let outcome = self.try_sync(cx, request);
         let reply = outcome.unwrap_or_else(SyncReply::error);
-        self.store(fx, Vec::new(), Some(DeferredReply { to, reply: Reply::Sync(reply) }));
+        self.store(cx, Vec::new(), Some(DeferredReply { to, reply: Reply::Sync(reply) }));
     }
 
-    fn try_sync(&self, fx: &mut Effects, request: &SyncRequest) -> Result<SyncReply, ErrorCode> {
+    fn try_sync(&self, cx: &mut GroupContext, request: &SyncRequest) -> Result<SyncReply, ErrorCode> {
         let state = self.consumer().ok_or(ErrorCode::UnknownMemberId)?;
         let (member, classic) = state.find_classic(&self.id, &request.member, request.instance.as_ref())?;
         let protocol = classic.protocols.first().map(|p| p.name.clone());
@@ -214,12 +218,12 @@ impl Group {
         // needs this response to learn which, and rejoins afterwards. The comparison is not with the group epoch,
         // because while the next target assignment is pending, rejoining would only return the same generation.
         if state.assignment_epoch > member.epoch && member.state != MemberState::Unrevoked {
-            state.await_join(fx, &self.id, &request.member, member);
+            state.await_join(cx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
         }
-        fx.timers.cancel(Timer::MemberSync(self.id.clone(), request.member.clone()));
-        state.restart_session(fx, &self.id, &request.member);
-        let assignment = migrate::assignment_bytes(member, classic, &fx.image);
+        cx.timers.cancel(Timer::MemberSync(self.id.clone(), request.member.clone()));
+        state.restart_session(cx, &self.id, &request.member);
+        let assignment = migrate::assignment_bytes(member, classic, &cx.image);
         Ok(SyncReply { error: ErrorCode::None, protocol_type: Some(CONSUMER.into()), protocol, assignment })
     }
 
@@ -227,7 +231,7 @@ impl Group {
     /// REBALANCE_IN_PROGRESS is returned whenever it has a step to take.
     pub(crate) fn check_classic_heartbeat(
         &self,
-        fx: &mut Effects,
+        cx: &mut GroupContext,
         request: &HeartbeatRequest,
     ) -> Result<(), ErrorCode> {
         let state = self.consumer().ok_or(ErrorCode::UnknownMemberId)?;
@@ -239,12 +243,12 @@ impl Group {
         // While the next target assignment is deferred, rejoining would only return the same generation. Kafka always
         // compares with the assignment epoch. But removing a member schedules no assignment, and in a group of only
         // classic members it takes a JoinGroup to compute one.
-        let is_deferred = fx.timers.is_set(&Timer::Assign(self.id.clone()));
+        let is_deferred = cx.timers.is_set(&Timer::Assign(self.id.clone()));
         let reachable_epoch = if is_deferred { state.assignment_epoch } else { state.epoch };
         let has_released_partitions =
             member.state == MemberState::Unreleased && !state.waits_for_others(&request.member, member);
         if member.epoch < reachable_epoch || member.state == MemberState::Unrevoked || has_released_partitions {
-            state.await_join(fx, &self.id, &request.member, member);
+            state.await_join(cx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())
@@ -252,11 +256,15 @@ impl Group {
 
     /// Handles LeaveGroup for a consumer group. It removes members of both protocols, because it is also the request
     /// behind `removeMembersFromConsumerGroup`.
-    pub(crate) fn classic_leave(&mut self, fx: &mut Effects, leaving: &[MemberIdentity]) -> Vec<Result<(), ErrorCode>> {
+    pub(crate) fn classic_leave(
+        &mut self,
+        cx: &mut GroupContext,
+        leaving: &[MemberIdentity],
+    ) -> Vec<Result<(), ErrorCode>> {
         let Some(state) = self.kind.of_mut::<ConsumerGroup>() else {
             return vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
         };
-        let mut step = Step::new(fx, &self.id);
+        let mut step = Step::new(cx, &self.id);
         let mut outcomes = Vec::with_capacity(leaving.len());
         for leaving in leaving {
             // An administrator names only the instance id.
@@ -267,7 +275,7 @@ impl Group {
             outcomes.push(found.map(|id| state.fence(&mut step, &id)));
         }
         let records = step.records;
-        self.store_and_maybe_downgrade(fx, records, None);
+        self.store_and_maybe_downgrade(cx, records, None);
         outcomes
     }
 }

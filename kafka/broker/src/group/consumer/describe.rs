@@ -1,7 +1,7 @@
 //! A consumer group as ConsumerGroupDescribe shows it.
 
 use super::partitions::PartitionSet;
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::ids::GroupId;
 use crate::group::modern::ModernGroup;
 use crate::group::state::Group;
@@ -29,11 +29,11 @@ pub(crate) struct DescribedConsumerGroup {
     pub(crate) members: Vec<(MemberId, ConsumerMember, Arc<PartitionSet>)>,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Describes a consumer group. Returns `Ok(None)` if no consumer group has that id.
     pub(crate) fn describe_consumer(&self, group: &GroupId) -> Result<Option<DescribedConsumerGroup>, ErrorCode> {
         self.check_active(group)?;
-        let default = self.fx.settings.consumer.default_assignor();
+        let default = self.cx.settings.consumer.default_assignor();
         let state = self.groups.get(group).and_then(Group::consumer);
         let nothing = Arc::new(PartitionSet::new());
         Ok(state.map(|state| DescribedConsumerGroup {

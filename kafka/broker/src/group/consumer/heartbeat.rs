@@ -12,8 +12,8 @@ use super::records::{self, assignment_epoch, group_epoch};
 use super::state::ConsumerGroup;
 use crate::Now;
 use crate::client::HeartbeatWait;
-use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Effects, Reply};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::effects::{GroupContext, Reply};
 use crate::group::hold::HeldHeartbeat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::PATTERNS_MAX;
@@ -76,7 +76,7 @@ pub(crate) struct HeartbeatReply {
 }
 
 impl ConsumerHeartbeat {
-    fn check(&self, effects: &Effects) -> Result<(), GroupError> {
+    fn check(&self, cx: &GroupContext) -> Result<(), GroupError> {
         self.check_texts()?;
         match self.epoch {
             JOIN_EPOCH => self.check_join()?,
@@ -86,7 +86,7 @@ impl ConsumerHeartbeat {
             STATIC_LEAVE_EPOCH | LEAVE_EPOCH | 1.. => {}
             _ => return Err(GroupError::invalid("MemberEpoch is invalid.")),
         }
-        let settings = &effects.settings.consumer;
+        let settings = &cx.settings.consumer;
         if let Some(name) = &self.assignor
             && !settings.assignors.iter().any(|known| known.name() == &**name)
         {
@@ -184,14 +184,14 @@ impl ConsumerHeartbeat {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles ConsumerGroupHeartbeat. The response waits until any change is durable.
     pub(crate) fn consumer_heartbeat(&mut self, now: Now, to: RequestTicket, mut request: ConsumerHeartbeat) {
-        self.fx.now = now;
-        let checked = request.check(&self.fx).and_then(|()| Ok(self.check_active(&request.group)?));
+        self.cx.now = now;
+        let checked = request.check(&self.cx).and_then(|()| Ok(self.check_active(&request.group)?));
         let checked = checked.and_then(|()| self.check_member_memory(&request));
         if checked.is_ok() && request.member.as_str().is_empty() {
-            request.member = self.fx.ids.next_uuid();
+            request.member = self.cx.ids.next_uuid();
         }
         let outcome = checked.and_then(|()| match request.epoch {
             JOIN_EPOCH => self.consumer_join(to, &request),
@@ -199,7 +199,7 @@ impl Coordinator {
             _ => self.consumer_regular_heartbeat(to, &request),
         });
         if let Err(refused) = outcome {
-            self.fx.reply(to, Reply::ConsumerHeartbeat(Err(refused)));
+            self.cx.reply(to, Reply::ConsumerHeartbeat(Err(refused)));
         }
     }
 
@@ -216,13 +216,13 @@ impl Coordinator {
             return Ok(());
         }
         let metadata = request.metadata(before.map(|member| &member.metadata));
-        modern::check_member_record(&self.fx, &records::member(&request.group, id, &metadata))?;
-        self.fx.check_memory(
+        modern::check_member_record(&self.cx, &records::member(&request.group, id, &metadata))?;
+        self.cx.check_memory(
             &request.group,
             metadata.bytes(id),
             group.and_then(|group| group.charge_of(id, instance)),
         )?;
-        memory::check_subscription(&mut self.fx, &request.group, state, &metadata, request.principal.as_deref())
+        memory::check_subscription(&mut self.cx, &request.group, state, &metadata, request.principal.as_deref())
     }
 
     /// Handles a heartbeat of a current member.
@@ -234,7 +234,7 @@ impl Coordinator {
         let member = state.find(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
-        let mut step = Step::new(&mut self.fx, id);
+        let mut step = Step::new(&mut self.cx, id);
         let reply = state.heartbeat(&mut step, request);
         let records = step.records;
 
@@ -250,14 +250,14 @@ impl Coordinator {
             self.holds.mark_changed(&request.group);
         }
         let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        find_group(&mut self.groups, &request.group)?.store(&mut self.fx, records, Some(deferred));
+        find_group(&mut self.groups, &request.group)?.store(&mut self.cx, records, Some(deferred));
         Ok(())
     }
 
     /// Handles a join. It creates the group if necessary, or converts a classic one.
     fn consumer_join(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         self.check_room_for_group(&request.group)?;
-        let members_max = self.fx.settings.consumer.members_max;
+        let members_max = self.cx.settings.consumer.members_max;
         let check = |state: &ConsumerGroup| state.check_join(request, members_max);
         let group = self.groups.get(&request.group);
         let is_convertible = group.is_none_or(Group::is_convertible);
@@ -269,7 +269,7 @@ impl Coordinator {
             let state = ConsumerGroup::initial();
             (check(&state)?, self.convert(&request.group, Box::new(state)))
         } else if let Some(classic) = group.and_then(Group::classic) {
-            let state = classic.upgraded(&mut self.fx)?;
+            let state = classic.upgraded(&mut self.cx)?;
             (check(&state)?, self.upgrade(&request.group, state))
         } else {
             return Err(GroupError::other_type(&request.group, TYPE));
@@ -278,7 +278,7 @@ impl Coordinator {
         // The members' timers share the group's own copy of its id.
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
-        let mut step = Step { fx: &mut self.fx, group: id, records };
+        let mut step = Step { cx: &mut self.cx, group: id, records };
 
         // A static member that returns inherits its assignment, so that its restart needs no rebalance.
         match joining {
@@ -293,7 +293,7 @@ impl Coordinator {
             records.extend([group_epoch(id, state), assignment_epoch(id, state)]);
         }
         self.holds.mark_changed(&request.group);
-        group.store(&mut self.fx, records, Some(DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
+        group.store(&mut self.cx, records, Some(DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
         Ok(())
     }
 
@@ -306,21 +306,21 @@ impl Coordinator {
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
         let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        let mut step = Step::new(&mut self.fx, id);
+        let mut step = Step::new(&mut self.cx, id);
         if request.epoch == STATIC_LEAVE_EPOCH {
             state.leave_static(&mut step, &request.member);
             let records = step.records;
-            group.store(&mut self.fx, records, Some(deferred));
+            group.store(&mut self.cx, records, Some(deferred));
         } else {
             state.fence(&mut step, &request.member);
             let records = step.records;
-            group.store_and_maybe_downgrade(&mut self.fx, records, Some(deferred));
+            group.store_and_maybe_downgrade(&mut self.cx, records, Some(deferred));
         }
         Ok(())
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Advances a member whose heartbeat is being held, and adds the resulting records to `records`. Returns its
     /// response, or `None` if nothing has changed.
     pub(crate) fn recheck_consumer_heartbeat(
@@ -333,19 +333,19 @@ impl Coordinator {
         let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
-        let mut step = Step::new(&mut self.fx, id);
+        let mut step = Step::new(&mut self.cx, id);
         let assignment_changed = state.update_target_and_reconcile(&mut step, &waiting.member, false, None);
         if step.records.is_empty() {
             return Ok(None);
         }
         records.append(&mut step.records);
-        Ok(Some(state.reply(&self.fx, id, &waiting.member, assignment_changed)))
+        Ok(Some(state.reply(&self.cx, id, &waiting.member, assignment_changed)))
     }
 
     /// The response to a held heartbeat for which nothing has changed.
     pub(crate) fn unchanged_reply(&self, waiting: &ConsumerHeartbeat) -> HeartbeatReply {
         let state = self.groups.get(&waiting.group).and_then(Group::consumer);
-        let interval_ms = state.map_or(0, |state| state.interval_ms(&self.fx, &waiting.group, &waiting.member));
+        let interval_ms = state.map_or(0, |state| state.interval_ms(&self.cx, &waiting.group, &waiting.member));
         HeartbeatReply {
             member: waiting.member.clone(),
             epoch: waiting.epoch,
@@ -389,20 +389,20 @@ impl ConsumerGroup {
         let metadata = request.metadata(before.map(|member| &member.metadata));
         let subscription_changed = self.update(step, id, metadata);
         let assignment_changed = self.update_target_and_reconcile(step, id, subscription_changed, owned);
-        self.restart_session(step.fx, step.group, id);
-        self.reply(step.fx, step.group, id, assignment_changed || request.is_full())
+        self.restart_session(step.cx, step.group, id);
+        self.reply(step.cx, step.group, id, assignment_changed || request.is_full())
     }
 
     /// The member's heartbeat interval. It is shorter while the member waits for others to revoke its partitions.
-    pub(crate) fn interval_ms(&self, fx: &Effects, group: &GroupId, id: &MemberId) -> u64 {
-        let interval_ms = fx.group_config_u64(group, "consumer.heartbeat.interval.ms");
+    pub(crate) fn interval_ms(&self, cx: &GroupContext, group: &GroupId, id: &MemberId) -> u64 {
+        let interval_ms = cx.group_config_u64(group, "consumer.heartbeat.interval.ms");
         let awaits_others = self.members.get(id).is_some_and(|member| member.state == MemberState::Unreleased);
-        if awaits_others { interval_ms.min(fx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
+        if awaits_others { interval_ms.min(cx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }
 
     /// Builds the response, with the member's whole assignment if `sends_assignment` is set.
-    fn reply(&self, fx: &Effects, group: &GroupId, id: &MemberId, sends_assignment: bool) -> HeartbeatReply {
-        let interval_ms = self.interval_ms(fx, group, id);
+    fn reply(&self, cx: &GroupContext, group: &GroupId, id: &MemberId, sends_assignment: bool) -> HeartbeatReply {
+        let interval_ms = self.interval_ms(cx, group, id);
         let member = self.members.get(id);
         HeartbeatReply {
             member: id.clone(),

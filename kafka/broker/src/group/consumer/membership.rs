@@ -5,7 +5,7 @@ use super::member::{ConsumerMember, MemberMetadata};
 use super::partitions::{self, PartitionSet};
 use super::records;
 use super::state::{ConsumerGroup, Owner};
-use crate::group::effects::{Effects, timeout_ms};
+use crate::group::effects::{GroupContext, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::modern::{self, GroupError, MemberState, STATIC_LEAVE_EPOCH, Step, cancel_timers};
 use crate::group::timers::Timer;
@@ -73,13 +73,13 @@ impl ConsumerGroup {
             .map(|(partition, o)| (*partition, o.since))
             .collect();
         let Some(mut member) = self.take(old) else { return };
-        cancel_timers(step.fx, step.group, old);
+        cancel_timers(step.cx, step.group, old);
         step.records.extend(records::TYPES.member_tombstones(step.group, old));
 
         // The new process starts at epoch 0, and is reconciled from there.
         member.epoch = 0;
         member.previous_epoch = 0;
-        member.charge_to(new, &step.fx.memory);
+        member.charge_to(new, &step.cx.memory);
         let metadata = member.metadata.clone();
 
         // Insert it without metadata first, so that `put_metadata` adds the subscription to the indexes exactly once.
@@ -115,9 +115,9 @@ impl ConsumerGroup {
         let new_pattern = metadata.pattern().cloned();
         step.records.push(records::member(step.group, id, &metadata));
         self.put_metadata(id, metadata);
-        self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &step.fx.memory));
+        self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &step.cx.memory));
         self.update_patterns(step, old_pattern, new_pattern.clone());
-        self.recharge(&step.fx.memory);
+        self.recharge(&step.cx.memory);
 
         // A new member without any topic changes no assignment, so it joins in the current epoch.
         let resolved = new_pattern.and_then(|pattern| self.patterns.get(&pattern));
@@ -126,14 +126,14 @@ impl ConsumerGroup {
 
     /// Removes a member permanently, which releases its partitions.
     pub(super) fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        cancel_timers(step.fx, step.group, id);
+        cancel_timers(step.cx, step.group, id);
         let Some(member) = self.take(id) else { return };
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
         self.update_patterns(step, member.metadata.pattern().cloned(), None);
 
         // The new epoch's record must have the hash of the topics that are still subscribed.
         self.refresh_topics(step, true);
-        self.recharge(&step.fx.memory);
+        self.recharge(&step.cx.memory);
 
         // The next heartbeat of any member computes the target assignment for this epoch.
         self.bump_epoch(step);
@@ -141,7 +141,7 @@ impl ConsumerGroup {
 
     /// Handles a static member that leaves temporarily. It keeps its assignment until its session expires.
     pub(super) fn leave_static(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        step.fx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
+        step.cx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
         let Some(member) = self.members.get_mut(id) else { return };
         member.epoch = STATIC_LEAVE_EPOCH;
         let assigned = member.assigned.clone();
@@ -155,12 +155,12 @@ impl ConsumerGroup {
     }
 
     /// Restarts a member's session timeout.
-    pub(crate) fn restart_session(&self, fx: &mut Effects, group: &GroupId, id: &MemberId) {
+    pub(crate) fn restart_session(&self, cx: &mut GroupContext, group: &GroupId, id: &MemberId) {
         let Some(member) = self.members.get(id) else { return };
         let session_ms = match &member.metadata.classic {
             Some(classic) => timeout_ms(classic.session_timeout_ms),
-            None => fx.group_config_u64(group, "consumer.session.timeout.ms"),
+            None => cx.group_config_u64(group, "consumer.session.timeout.ms"),
         };
-        fx.set_timer(Timer::Session(group.clone(), id.clone()), session_ms);
+        cx.set_timer(Timer::Session(group.clone(), id.clone()), session_ms);
     }
 }

@@ -10,7 +10,7 @@ use super::pattern::Pattern;
 use super::state::ConsumerGroup;
 use super::subscriptions::matching_topics;
 use crate::Client;
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::GroupId;
 use crate::group::limits::{ASSIGNED_PARTITION_BYTES, ASSIGNED_TOPIC_BYTES, CONSUMER_GROUP_BYTES, MATCHED_TOPIC_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
@@ -34,22 +34,22 @@ pub(super) struct Reservation {
 
 /// Refuses a subscription if the topics that it adds to the group do not fit. `state` is `None` for a new group.
 pub(super) fn check_subscription(
-    fx: &mut Effects,
+    cx: &mut GroupContext,
     group: &GroupId,
     state: Option<&ConsumerGroup>,
     metadata: &MemberMetadata,
     principal: Option<&Client>,
 ) -> Result<(), GroupError> {
     let new_pattern = metadata.pattern().filter(|text| state.is_none_or(|state| !state.patterns.contains_key(*text)));
-    let matched = new_pattern.and_then(|text| matching_topics(&fx.image, &Pattern::new(text).ok()?, principal));
+    let matched = new_pattern.and_then(|text| matching_topics(&cx.image, &Pattern::new(text).ok()?, principal));
     let matched = matched.unwrap_or_default();
 
     let names = metadata.subscribed_topic_names.iter().filter(|name| !matched.contains(*name)).chain(&matched);
     let added = names.filter(|name| state.is_none_or(|state| !state.is_subscribed_to(name)));
-    let counts = added.filter_map(|name| fx.image.topic(name)).map(|topic| partition_count(topic));
+    let counts = added.filter_map(|name| cx.image.topic(name)).map(|topic| partition_count(topic));
     let members = state.map_or(0, |state| state.members.len()) + 1;
     let bytes = assignment_bytes(counts, members) + matched.len() * MATCHED_TOPIC_BYTES;
-    if fx.memory.pool.has_room(bytes) { Ok(()) } else { Err(fx.out_of_member_memory(group)) }
+    if cx.memory.pool.has_room(bytes) { Ok(()) } else { Err(cx.out_of_member_memory(group)) }
 }
 
 fn assignment_bytes(partition_counts: impl Iterator<Item = i32>, members: usize) -> usize {
@@ -60,9 +60,9 @@ fn assignment_bytes(partition_counts: impl Iterator<Item = i32>, members: usize)
 impl ConsumerGroup {
     /// Reserves the subscribed partitions for the next assignment. If they do not fit, keeps only those already
     /// reserved.
-    pub(super) fn reserve(&mut self, fx: &mut Effects) {
-        let wanted = self.subscribed_partitions(fx);
-        if self.has_room_for(fx, &wanted) {
+    pub(super) fn reserve(&mut self, cx: &mut GroupContext) {
+        let wanted = self.subscribed_partitions(cx);
+        if self.has_room_for(cx, &wanted) {
             (self.reservation.topics, self.reservation.is_partial) = (wanted, false);
         } else {
             let reserved = |(id, count): (&Uuid, &i32)| Some((*id, *self.reservation.topics.get(id)?.min(count)));
@@ -71,22 +71,22 @@ impl ConsumerGroup {
         }
         if self.reservation.is_partial {
             let consequence = "new partitions of a consumer group stay unassigned";
-            fx.memory.pool.warn(fx.now.mono_ms, MemoryLimit::Members, consequence);
+            cx.memory.pool.warn(cx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
         self.reservation.bytes = assignment_bytes(self.reservation.topics.values().copied(), self.members.len());
-        self.recharge(&fx.memory);
+        self.recharge(&cx.memory);
     }
 
     /// Whether partitions that were left out can be assigned now.
-    pub(super) fn unassigned_partitions_now_fit(&mut self, fx: &Effects) -> bool {
+    pub(super) fn unassigned_partitions_now_fit(&mut self, cx: &GroupContext) -> bool {
         if !self.reservation.is_partial || self.epoch != self.assignment_epoch {
             return false;
         }
-        let wanted = self.subscribed_partitions(fx);
+        let wanted = self.subscribed_partitions(cx);
         self.reservation.is_partial =
             wanted.iter().any(|(id, count)| self.reservation.topics.get(id).is_none_or(|reserved| reserved < count));
-        self.reservation.is_partial && self.has_room_for(fx, &wanted)
+        self.reservation.is_partial && self.has_room_for(cx, &wanted)
     }
 
     /// After a load or a conversion: reserves what is assigned, even beyond the limit.
@@ -130,13 +130,13 @@ impl ConsumerGroup {
         self.subscribed_topic_names.shrink_to_fit();
     }
 
-    fn subscribed_partitions(&self, fx: &Effects) -> BTreeMap<Uuid, i32> {
-        let topics = self.topic_names().into_iter().filter_map(|name| fx.image.topic(name));
+    fn subscribed_partitions(&self, cx: &GroupContext) -> BTreeMap<Uuid, i32> {
+        let topics = self.topic_names().into_iter().filter_map(|name| cx.image.topic(name));
         topics.map(|topic| (topic.id, partition_count(topic))).collect_map()
     }
 
-    fn has_room_for(&self, fx: &Effects, topics: &BTreeMap<Uuid, i32>) -> bool {
+    fn has_room_for(&self, cx: &GroupContext, topics: &BTreeMap<Uuid, i32>) -> bool {
         let bytes = assignment_bytes(topics.values().copied(), self.members.len());
-        fx.memory.pool.fits_hard_limit(bytes.saturating_sub(self.reservation.bytes))
+        cx.memory.pool.fits_hard_limit(bytes.saturating_sub(self.reservation.bytes))
     }
 }

@@ -13,8 +13,8 @@ use super::records;
 use super::state::ConsumerGroup;
 use crate::group::classic::member::Member;
 use crate::group::classic::state::{ClassicGroup, Generation, State};
-use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Effects, Reply};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::effects::{GroupContext, Reply};
 use crate::group::ids::GroupId;
 use crate::group::limits::ASSIGNED_PARTITION_BYTES;
 use crate::group::modern::{DeferredReply, GroupError, ModernGroup, cancel_timers};
@@ -35,19 +35,19 @@ const EMBEDDED_VERSION_MAX: i16 = 3;
 /// The client-side assignors whose user data an upgrade can safely drop.
 const CLIENT_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Replaces a classic group that has members by its [upgraded](ClassicGroup::upgraded) state. Returns the records
     /// to append.
     pub(super) fn upgrade(&mut self, id: &GroupId, mut state: ConsumerGroup) -> Vec<GroupRecord> {
         tracing::info!(group = %id, members = state.members.len(), "the group changes to the consumer protocol");
-        state.charge_all_to(&self.fx.memory);
+        state.charge_all_to(&self.cx.memory);
         let snapshot = records::snapshot(id, &state);
         let mut records = self.convert(id, Box::new(state));
         records.extend(snapshot);
 
         // Ending the classic group has cancelled the sessions.
         if let Some(state) = self.groups.get(id).and_then(Group::consumer) {
-            state.members.keys().for_each(|member| state.restart_session(&mut self.fx, id, member));
+            state.members.keys().for_each(|member| state.restart_session(&mut self.cx, id, member));
         }
         records
     }
@@ -55,8 +55,8 @@ impl Coordinator {
 
 impl ClassicGroup {
     /// Builds the equivalent consumer group, without changing this one.
-    pub(super) fn upgraded(&self, fx: &mut Effects) -> Result<ConsumerGroup, GroupError> {
-        let settings = &fx.settings.consumer;
+    pub(super) fn upgraded(&self, cx: &mut GroupContext) -> Result<ConsumerGroup, GroupError> {
+        let settings = &cx.settings.consumer;
         if !settings.migration.upgrades {
             return Err(self.cannot_upgrade("online upgrade is disabled"));
         } else if !self.has_consumer_protocol_type() {
@@ -69,7 +69,7 @@ impl ClassicGroup {
         let epoch = self.generation.max(0);
         let mut state = ConsumerGroup { epoch, assignment_epoch: epoch, ..ConsumerGroup::default() };
         for (id, member) in &self.members {
-            let (metadata, assigned) = self.upgraded_member(member, &fx.image)?;
+            let (metadata, assigned) = self.upgraded_member(member, &cx.image)?;
 
             // The assignments come from clients and may overlap. The first member keeps a partition, so that it has one
             // owner.
@@ -77,8 +77,8 @@ impl ClassicGroup {
                 partitions::iter(&assigned).filter(|partition| !state.owners.contains_key(partition)),
             );
             let count = state.owners.len() + partitions::iter(&assigned).count();
-            if !fx.memory.pool.fits_hard_limit(count * ASSIGNED_PARTITION_BYTES) {
-                return Err(fx.out_of_member_memory(&self.id));
+            if !cx.memory.pool.fits_hard_limit(count * ASSIGNED_PARTITION_BYTES) {
+                return Err(cx.out_of_member_memory(&self.id));
             }
             state.put_metadata(id, metadata);
             if let Some(member) = state.members.get_mut(id) {
@@ -140,60 +140,60 @@ impl Group {
     /// is downgraded.
     pub(crate) fn store_and_maybe_downgrade(
         &mut self,
-        fx: &mut Effects,
+        cx: &mut GroupContext,
         mut records: Vec<GroupRecord>,
         mut deferred: Option<DeferredReply>,
     ) {
-        let members_max = fx.settings.members_max;
-        let should_downgrade = fx.settings.consumer.migration.downgrades
+        let members_max = cx.settings.members_max;
+        let should_downgrade = cx.settings.consumer.migration.downgrades
             && self.consumer().is_some_and(|state| state.is_all_classic() && state.members.len() <= members_max);
         if !should_downgrade {
-            return self.store(fx, records, deferred);
+            return self.store(cx, records, deferred);
         }
-        records.extend(self.downgrade(fx));
+        records.extend(self.downgrade(cx));
         // The SyncGroup that follows this JoinGroup is validated against the classic group.
         if let (Some(DeferredReply { reply: Reply::Join(joined), .. }), Some(classic)) = (&mut deferred, self.classic())
         {
             joined.generation = classic.generation;
             joined.protocol = classic.protocol().cloned();
         }
-        self.store(fx, records, deferred);
+        self.store(cx, records, deferred);
 
         // A rebalance makes one member the leader, which then assigns the partitions and watches for new ones.
         if let Some(classic) = self.classic_mut() {
-            classic.prepare_rebalance(fx, "the last member that uses the consumer protocol has left");
+            classic.prepare_rebalance(cx, "the last member that uses the consumer protocol has left");
         }
     }
 
     /// Converts to a classic group with the current members. Returns the records to append.
-    fn downgrade(&mut self, fx: &mut Effects) -> Vec<GroupRecord> {
+    fn downgrade(&mut self, cx: &mut GroupContext) -> Vec<GroupRecord> {
         let Some(state) = self.kind.take::<ConsumerGroup>() else { return Vec::new() };
         debug_assert!(state.is_all_classic(), "a downgrade keeps every member");
         tracing::info!(group = %self.id, members = state.members.len(), "the group changes to the classic protocol");
         let mut records = records::group_tombstones(&self.id, &state);
-        fx.timers.cancel(Timer::Assign(self.id.clone()));
+        cx.timers.cancel(Timer::Assign(self.id.clone()));
         let mut classic = ClassicGroup::new(self, None);
 
         // The generation continues from the group epoch, so that it does not go backwards.
         classic.generation = state.epoch;
         for (id, member) in &state.members {
-            cancel_timers(fx, &self.id, id);
+            cancel_timers(cx, &self.id, id);
             if let Some(classic_metadata) = &member.metadata.classic {
-                let mut member = classic_member(member, classic_metadata, &fx.image);
-                member.charge_to(id, &fx.memory);
+                let mut member = classic_member(member, classic_metadata, &cx.image);
+                member.charge_to(id, &cx.memory);
                 classic.add(id.clone(), member, &CONSUMER.into());
             }
         }
         let protocol = classic.select_protocol().unwrap_or_else(|| "".into());
-        classic.enter(State::Stable(Generation { protocol, pending_sync: BTreeSet::new() }), fx.now.wall_ms);
-        classic.members.keys().for_each(|id| classic.restart_session(fx, id));
+        classic.enter(State::Stable(Generation { protocol, pending_sync: BTreeSet::new() }), cx.now.wall_ms);
+        classic.members.keys().for_each(|id| classic.restart_session(cx, id));
         records.push(group_metadata(&classic, &classic.assignments()));
         self.kind = GroupKind::Classic(Box::new(classic));
         records
     }
 
     /// An empty consumer or streams group becomes a classic group when a classic member joins.
-    pub(super) fn become_classic(&mut self, fx: &mut Effects) {
+    pub(super) fn become_classic(&mut self, cx: &mut GroupContext) {
         let generation = self.consumer().map_or(0, |state| state.epoch);
         let GroupKind::Modern(state) = &mut self.kind else { return };
         if !state.is_empty() || state.offset_rules().is_none() {
@@ -201,13 +201,13 @@ impl Group {
         }
 
         let mut records = state.all_tombstones(&self.id);
-        fx.timers.cancel(Timer::Assign(self.id.clone()));
-        let mut classic = ClassicGroup::new(self, Some(fx.now.wall_ms));
+        cx.timers.cancel(Timer::Assign(self.id.clone()));
+        let mut classic = ClassicGroup::new(self, Some(cx.now.wall_ms));
         classic.protocol_type = Some(CONSUMER.into());
         classic.generation = generation;
         records.push(group_metadata(&classic, &Default::default()));
         self.kind = GroupKind::Classic(Box::new(classic));
-        self.store(fx, records, None);
+        self.store(cx, records, None);
     }
 }
 

@@ -31,7 +31,7 @@ impl ConsumerGroup {
         // left out for lack of memory now fit.
         if self.refresh_topics(step, subscription_changed)
             || subscription_changed
-            || self.unassigned_partitions_now_fit(step.fx)
+            || self.unassigned_partitions_now_fit(step.cx)
         {
             self.bump_epoch(step);
         }
@@ -54,7 +54,7 @@ impl ConsumerGroup {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
         }
-        let interval_ms = step.fx.group_config_u64(step.group, "consumer.assignment.interval.ms");
+        let interval_ms = step.cx.group_config_u64(step.group, "consumer.assignment.interval.ms");
         if step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             self.assign(step);
         }
@@ -62,8 +62,8 @@ impl ConsumerGroup {
 
     fn assign(&mut self, step: &mut Step<'_>) {
         // The assignor only sees partitions whose memory is reserved.
-        self.reserve(step.fx);
-        let assignor = self.assignor(step.fx.settings.consumer.default_assignor());
+        self.reserve(step.cx);
+        let assignor = self.assignor(step.cx.settings.consumer.default_assignor());
         let targets = assignor.assign(&self.spec(step));
         assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
 
@@ -79,7 +79,7 @@ impl ConsumerGroup {
 
         // The epoch's record comes last, so that the log never has the new epoch without its targets.
         self.assignment_epoch = self.epoch;
-        self.assigned_wall_ms = step.fx.now.wall_ms;
+        self.assigned_wall_ms = step.cx.now.wall_ms;
         step.records.push(records::assignment_epoch(step.group, self));
         tracing::info!(
             group = %step.group, epoch = self.epoch, members = self.members.len(), assignor = assignor.name(), "partitions assigned"
@@ -98,7 +98,7 @@ impl ConsumerGroup {
     }
 
     fn spec(&self, step: &Step<'_>) -> Spec {
-        let image = &step.fx.image;
+        let image = &step.cx.image;
         let topics = self.reservation.topics.clone();
         let nothing = Arc::new(PartitionSet::new());
         let of = |((id, member), topics): ((&MemberId, &ConsumerMember), _)| SpecMember {
@@ -118,7 +118,7 @@ impl ConsumerGroup {
 
         // While the next assignment is deferred, the target may be older than the subscription.
         let is_unsubscribed = |topic: &Uuid| {
-            step.fx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.metadata, &topic.name))
+            step.cx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.metadata, &topic.name))
         };
         let is_stale = self.epoch > self.assignment_epoch;
         if is_stale && target.keys().any(is_unsubscribed) {
@@ -152,7 +152,7 @@ impl ConsumerGroup {
             member.state = next.state;
         }
         self.set_assignment(id, next.assigned, next.revoking);
-        self.recharge(&step.fx.memory);
+        self.recharge(&step.cx.memory);
         step.records.extend(records::current(step.group, id, self));
 
         // A member that does not revoke in time blocks the next owner, so it is fenced. Classic members have their
@@ -160,8 +160,8 @@ impl ConsumerGroup {
         let timer = Timer::Rebalance(step.group.clone(), id.clone());
         match next.state {
             _ if is_classic => {}
-            MemberState::Unrevoked => step.fx.set_timer(timer, rebalance_ms),
-            MemberState::Stable | MemberState::Unreleased => step.fx.timers.cancel(timer),
+            MemberState::Unrevoked => step.cx.set_timer(timer, rebalance_ms),
+            MemberState::Stable | MemberState::Unreleased => step.cx.timers.cancel(timer),
         }
         assignment_changed
     }

@@ -3,7 +3,7 @@
 use super::partitions::{self, PartitionSet};
 use super::records::{self, ASSIGNMENT_EPOCH, CURRENT, EPOCH, MEMBER, PATTERN, TARGET};
 use super::state::{ConsumerGroup, Owner};
-use crate::group::effects::{Effects, timeout_ms};
+use crate::group::effects::{GroupContext, timeout_ms};
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::records::ModernRecord;
 use crate::group::modern::{MemberState, Replay};
@@ -51,7 +51,7 @@ impl Replay for ConsumerGroup {
     }
 
     /// Completes the load: restores the invariants, and restarts the sessions and rebalance timeouts.
-    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+    fn finish_replay(&mut self, cx: &mut GroupContext, group: &GroupId) {
         // The log may have only part of a change, so drop whatever refers to no member.
         self.targets.retain(|id, _| self.members.contains_key(id));
         let has = |text: &Arc<str>| self.members.values().any(|member| member.metadata.pattern() == Some(text));
@@ -64,10 +64,10 @@ impl Replay for ConsumerGroup {
         // Topics may have changed while the group had no coordinator. This makes the first heartbeat check them.
         self.checked_topics_version = u64::MAX;
         for (id, member) in &self.members {
-            self.restart_session(fx, group, id);
+            self.restart_session(cx, group, id);
             if member.state == MemberState::Unrevoked && !member.is_classic() {
                 let timer = Timer::Rebalance(group.clone(), id.clone());
-                fx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms));
+                cx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms));
             }
         }
     }

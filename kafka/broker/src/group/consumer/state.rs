@@ -52,7 +52,7 @@ pub(crate) struct ConsumerGroup {
     pub(crate) patterns: BTreeMap<Arc<str>, Resolved>,
     /// The client of the last heartbeat. As in Kafka, regular expressions match only the topics that it may describe.
     pub(crate) principal: Option<Box<crate::Client>>,
-    /// The value of `Effects::topics_version` when the subscriptions were last checked.
+    /// The value of `GroupContext::topics_version` when the subscriptions were last checked.
     pub(crate) checked_topics_version: u64,
     /// When the patterns were last matched, in monotonic milliseconds.
     pub(crate) matched_ms: u64,

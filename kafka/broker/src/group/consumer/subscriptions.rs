@@ -49,9 +49,9 @@ impl ConsumerGroup {
     /// Checks the regular expressions and topics again if anything may have changed. Returns whether the subscribed
     /// topics did.
     pub(super) fn refresh_topics(&mut self, step: &mut Step<'_>, subscription_changed: bool) -> bool {
-        let topics_changed = self.checked_topics_version != step.fx.topics_version;
-        let since_ms = step.fx.now.mono_ms.saturating_sub(self.matched_ms);
-        let is_old = since_ms >= step.fx.settings.consumer.regex_refresh_interval_ms;
+        let topics_changed = self.checked_topics_version != step.cx.topics_version;
+        let since_ms = step.cx.now.mono_ms.saturating_sub(self.matched_ms);
+        let is_old = since_ms >= step.cx.settings.consumer.regex_refresh_interval_ms;
 
         // Matching scans all topics, so a burst of topic changes must not trigger it for each one.
         let should_rematch =
@@ -64,16 +64,16 @@ impl ConsumerGroup {
 
         // If matching was put off, the change stays unseen, so that a later heartbeat comes back to it.
         if self.patterns.is_empty() || should_rematch {
-            self.checked_topics_version = step.fx.topics_version;
+            self.checked_topics_version = step.cx.topics_version;
         }
-        let hash = hash_topics(&step.fx.image, self.topic_names());
+        let hash = hash_topics(&step.cx.image, self.topic_names());
         std::mem::replace(&mut self.metadata_hash, hash) != hash || matches_changed
     }
 
     /// Returns whether any pattern matches other topics than before.
     fn match_all(&mut self, step: &mut Step<'_>) -> bool {
         let written = step.records.len();
-        self.matched_ms = step.fx.now.mono_ms;
+        self.matched_ms = step.cx.now.mono_ms;
         for text in self.patterns.keys().cloned().collect::<Vec<_>>() {
             self.match_one(step, &text);
         }
@@ -87,20 +87,20 @@ impl ConsumerGroup {
             tracing::warn!(group = %step.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
             return;
         };
-        let Some(topics) = matching_topics(&step.fx.image, &pattern, self.principal.as_deref()) else { return };
+        let Some(topics) = matching_topics(&step.cx.image, &pattern, self.principal.as_deref()) else { return };
         let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
-        if !step.fx.memory.pool.fits_hard_limit(more * MATCHED_TOPIC_BYTES) {
+        if !step.cx.memory.pool.fits_hard_limit(more * MATCHED_TOPIC_BYTES) {
             let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
-            return step.fx.memory.pool.warn(step.fx.now.mono_ms, MemoryLimit::Members, consequence);
+            return step.cx.memory.pool.warn(step.cx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
-        let (version, matched_wall_ms) = (step.fx.image.version(), step.fx.now.wall_ms);
+        let (version, matched_wall_ms) = (step.cx.image.version(), step.cx.now.wall_ms);
         let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {
             step.records.push(records::pattern(step.group, text, &resolved));
             self.patterns.insert(text.clone(), resolved);
-            self.recharge(&step.fx.memory);
+            self.recharge(&step.cx.memory);
         }
     }
 

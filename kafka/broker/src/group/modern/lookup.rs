@@ -2,7 +2,7 @@
 
 use super::ModernGroup;
 use super::records::ModernRecord;
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::ids::GroupId;
 use crate::group::records::{GroupRecord, group_tombstone};
 use crate::group::state::GroupKind;
@@ -32,7 +32,7 @@ impl GroupKind {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// The state of a group that exists and is of type `G`.
     pub(in crate::group) fn modern_mut<G: ModernGroup>(&mut self, id: &GroupId) -> Option<&mut G> {
         self.groups.get_mut(id)?.kind.of_mut()
@@ -45,7 +45,7 @@ impl Coordinator {
         let mut group = self.take_or_new(id);
         assert!(group.kind.modern().is_none(), "a modern group is never converted to another modern type");
         if let Some(classic) = group.classic_mut() {
-            classic.end(&mut self.fx, ErrorCode::RebalanceInProgress);
+            classic.end(&mut self.cx, ErrorCode::RebalanceInProgress);
         }
         group.kind = GroupKind::Modern(state);
         self.groups.insert(group.id.clone(), group);

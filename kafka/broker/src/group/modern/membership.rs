@@ -1,7 +1,7 @@
 //! Member epochs, and the checks that every heartbeat goes through.
 
 use crate::group::commit::{CommitRequest, CommitTopic};
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::RECORD_TEXT_BYTES_MAX;
 use crate::group::records::GroupRecord;
@@ -196,8 +196,8 @@ pub(crate) fn check_not_blank(fields: &[(&str, Option<&str>)]) -> Result<(), Gro
 }
 
 /// Refuses a member whose metadata record, which holds its subscription, would not fit a batch.
-pub(crate) fn check_member_record(fx: &Effects, record: &GroupRecord) -> Result<(), GroupError> {
-    let (bytes, bytes_max) = (HEADER_LEN + record.size_bytes_max(), fx.settings.batch_bytes_max);
+pub(crate) fn check_member_record(cx: &GroupContext, record: &GroupRecord) -> Result<(), GroupError> {
+    let (bytes, bytes_max) = (HEADER_LEN + record.size_bytes_max(), cx.settings.batch_bytes_max);
     if bytes <= bytes_max {
         return Ok(());
     }
@@ -207,9 +207,9 @@ pub(crate) fn check_member_record(fx: &Effects, record: &GroupRecord) -> Result<
 }
 
 /// Cancels all of a member's timeouts.
-pub(crate) fn cancel_timers(fx: &mut Effects, group: &GroupId, id: &MemberId) {
+pub(crate) fn cancel_timers(cx: &mut GroupContext, group: &GroupId, id: &MemberId) {
     for timer in [Timer::Session, Timer::Rebalance, Timer::MemberSync] {
-        fx.timers.cancel(timer(group.clone(), id.clone()));
+        cx.timers.cancel(timer(group.clone(), id.clone()));
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) use step::{NO_TOPICS_HASH, Step, hash_topics, partition_count};
 pub(crate) use store::{DeferredReply, PersistenceState};
 
 use super::commit::CommitRequest;
-use super::effects::Effects;
+use super::effects::GroupContext;
 use super::ids::{GroupId, InstanceId, MemberId};
 use super::memory::{Charge, MemberMemory};
 use super::records::GroupRecord;
@@ -83,7 +83,7 @@ pub(crate) trait Replay {
     fn replay(&mut self, record: ModernRecord<'_>) -> Result<(), DecodeError>;
 
     /// All records were replayed: restores the invariants and starts the timers.
-    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId);
+    fn finish_replay(&mut self, cx: &mut GroupContext, group: &GroupId);
 }
 
 /// Which members may commit and fetch a group's offsets.

@@ -1,7 +1,7 @@
 //! One step of a modern group, and the two conditions for a new target assignment: changed topics and an elapsed
 //! interval.
 
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::GroupId;
 use crate::group::records::GroupRecord;
 use crate::group::timers::Timer;
@@ -14,7 +14,7 @@ pub(crate) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
 #[derive(Debug)]
 pub(crate) struct Step<'a> {
     /// The timers, settings, topics and current time.
-    pub(crate) fx: &'a mut Effects,
+    pub(crate) cx: &'a mut GroupContext,
     /// The group id.
     pub(crate) group: &'a GroupId,
     /// The records to append when the step ends.
@@ -23,19 +23,19 @@ pub(crate) struct Step<'a> {
 
 impl<'a> Step<'a> {
     /// Starts a step without records.
-    pub(crate) fn new(fx: &'a mut Effects, group: &'a GroupId) -> Self {
-        Step { fx, group, records: Vec::new() }
+    pub(crate) fn new(cx: &'a mut GroupContext, group: &'a GroupId) -> Self {
+        Step { cx, group, records: Vec::new() }
     }
 
     /// Whether `interval_ms` have passed since the last target assignment (KIP-1263). If not, sets `Timer::Assign` for
     /// the rest.
     pub(crate) fn is_assignment_due(&mut self, assigned_wall_ms: i64, interval_ms: u64) -> bool {
         // A clock that was set back does not hold assignments up.
-        let since_ms = u64::try_from(self.fx.now.wall_ms.saturating_sub(assigned_wall_ms)).unwrap_or(u64::MAX);
+        let since_ms = u64::try_from(self.cx.now.wall_ms.saturating_sub(assigned_wall_ms)).unwrap_or(u64::MAX);
         let timer = Timer::Assign(self.group.clone());
         match interval_ms.saturating_sub(since_ms) {
-            0 => self.fx.timers.cancel(timer),
-            wait_ms => self.fx.set_timer(timer, wait_ms),
+            0 => self.cx.timers.cancel(timer),
+            wait_ms => self.cx.set_timer(timer, wait_ms),
         }
         since_ms >= interval_ms
     }

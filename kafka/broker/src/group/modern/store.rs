@@ -7,7 +7,7 @@
 use super::{ModernGroup, Step};
 use crate::group::classic::join::JoinReply;
 use crate::group::classic::sync::SyncReply;
-use crate::group::effects::{Continuation, Effects, Reply, append_error};
+use crate::group::effects::{Continuation, GroupContext, Reply, append_error};
 use crate::group::ids::{AppendToken, GroupId, MemberId, RequestTicket};
 use crate::group::records::{GroupRecord, batches};
 use crate::group::state::{Group, GroupKind};
@@ -25,12 +25,12 @@ pub(crate) struct DeferredReply {
 
 impl DeferredReply {
     /// Sends the response, or an error if the append has failed.
-    pub(crate) fn complete(self, fx: &mut Effects, result: Result<(), ErrorCode>) {
+    pub(crate) fn complete(self, cx: &mut GroupContext, result: Result<(), ErrorCode>) {
         let reply = match result {
             Ok(()) => self.reply,
             Err(error) => failed(self.reply, append_error(error, ErrorCode::UnknownServerError)),
         };
-        fx.reply(self.to, reply);
+        cx.reply(self.to, reply);
     }
 }
 
@@ -98,32 +98,37 @@ impl dyn ModernGroup {
 
 impl Group {
     /// Fences a member whose session or rebalance timeout has expired.
-    pub(crate) fn on_member_timeout(&mut self, fx: &mut Effects, id: &MemberId, why: &'static str) {
+    pub(crate) fn on_member_timeout(&mut self, cx: &mut GroupContext, id: &MemberId, why: &'static str) {
         let GroupKind::Modern(state) = &mut self.kind else { return };
         if !state.has_member(id) {
             return;
         }
 
         tracing::info!(group = %self.id, member = %id, why, "member fenced");
-        let mut step = Step::new(fx, &self.id);
+        let mut step = Step::new(cx, &self.id);
         state.fence(&mut step, id);
         let records = step.records;
-        self.store_and_maybe_downgrade(fx, records, None);
+        self.store_and_maybe_downgrade(cx, records, None);
     }
 
     /// `Timer::Assign` has fired.
-    pub(crate) fn on_assignment_due(&mut self, fx: &mut Effects) {
+    pub(crate) fn on_assignment_due(&mut self, cx: &mut GroupContext) {
         let GroupKind::Modern(state) = &mut self.kind else { return };
-        let mut step = Step::new(fx, &self.id);
+        let mut step = Step::new(cx, &self.id);
         state.assign_if_due(&mut step);
         let records = step.records;
-        self.store(fx, records, None);
+        self.store(cx, records, None);
     }
 
     /// Appends the group's records, and sends the response once they are durable. Without records, the response still
     /// waits for the group's last append.
-    pub(crate) fn store(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
-        let GroupKind::Modern(state) = &mut self.kind else { return self.append_batches(fx, records, deferred) };
+    pub(crate) fn store(
+        &mut self,
+        cx: &mut GroupContext,
+        mut records: Vec<GroupRecord>,
+        deferred: Option<DeferredReply>,
+    ) {
+        let GroupKind::Modern(state) = &mut self.kind else { return self.append_batches(cx, records, deferred) };
 
         // After a failed append the log is behind. The snapshot supersedes this step's values, but not its tombstones.
         if std::mem::take(&mut state.persistence().needs_snapshot) {
@@ -134,24 +139,24 @@ impl Group {
         let last = state.persistence().last_append;
         match deferred {
             // This step changed nothing, but its response may reveal the state of an append that is still in flight.
-            Some(deferred) if records.is_empty() => match last.and_then(|token| fx.deferred_replies(token)) {
+            Some(deferred) if records.is_empty() => match last.and_then(|token| cx.deferred_replies(token)) {
                 Some(others) => others.push(deferred),
-                None => deferred.complete(fx, Ok(())),
+                None => deferred.complete(cx, Ok(())),
             },
-            deferred => self.append_batches(fx, records, deferred),
+            deferred => self.append_batches(cx, records, deferred),
         }
     }
 
     /// Appends the records in as many batches as necessary. The response waits for the last one.
-    fn append_batches(&mut self, fx: &mut Effects, records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
-        let mut batches = batches(records, fx.settings.batch_bytes_max);
+    fn append_batches(&mut self, cx: &mut GroupContext, records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
+        let mut batches = batches(records, cx.settings.batch_bytes_max);
         let Some(last) = batches.pop() else {
-            return deferred.into_iter().for_each(|deferred| deferred.complete(fx, Ok(())));
+            return deferred.into_iter().for_each(|deferred| deferred.complete(cx, Ok(())));
         };
         for batch in batches {
-            fx.append(self.partition, batch, self.pending(Continuation::Modern { deferred: Vec::new() }));
+            cx.append(self.partition, batch, self.pending(Continuation::Modern { deferred: Vec::new() }));
         }
-        let token = fx.append(
+        let token = cx.append(
             self.partition,
             last,
             self.pending(Continuation::Modern { deferred: deferred.into_iter().collect() }),

@@ -3,7 +3,7 @@
 use super::change::Cause;
 use super::memory::check_room;
 use super::state::{Assignment, MemberMetadata, ShareGroup, StateTopic};
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
 use crate::group::modern::{GroupError, ModernGroup, check_id_lengths};
@@ -32,7 +32,7 @@ pub(crate) struct TopicResult {
     pub(crate) partitions: Vec<(i32, Option<ErrorCode>)>,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// `None` unless it is a share group.
     pub(crate) fn describe_share(&self, id: &GroupId) -> Result<Option<DescribedShareGroup>, ErrorCode> {
         self.check_group_id_and_active(id)?;
@@ -52,7 +52,7 @@ impl Coordinator {
     pub(crate) fn initialized_share_partitions(&self, id: &GroupId) -> Result<Vec<OffsetsTopic>, ErrorCode> {
         self.check_active(id)?;
         let listed = |(id, topic): (&Uuid, &StateTopic)| {
-            let name = Arc::clone(&self.fx.image.topic_by_id(*id)?.name);
+            let name = Arc::clone(&self.cx.image.topic_by_id(*id)?.name);
             Some(OffsetsTopic { name, id: id.0, partitions: topic.initialized.iter().copied().collect() })
         };
         let state = self.groups.get(id).and_then(|group| group.kind.of::<ShareGroup>());
@@ -73,11 +73,11 @@ impl Coordinator {
         starts: Vec<(PartitionKey, i64)>,
         topics: Vec<TopicResult>,
     ) {
-        self.fx.now = now;
-        let has_room = |state| check_room(&self.fx, id, state, starts.iter().map(|(key, _)| *key));
+        self.cx.now = now;
+        let has_room = |state| check_room(&self.cx, id, state, starts.iter().map(|(key, _)| *key));
         match self.find_idle_share_group(id).and_then(has_room) {
-            Err(refused) => self.fx.reply(to, Reply::ShareOffsets(Err(refused))),
-            Ok(()) if starts.is_empty() => self.fx.reply(to, Reply::ShareOffsets(Ok(topics))),
+            Err(refused) => self.cx.reply(to, Reply::ShareOffsets(Err(refused))),
+            Ok(()) if starts.is_empty() => self.cx.reply(to, Reply::ShareOffsets(Ok(topics))),
             Ok(()) => self.begin_reset(id, Cause::Offsets(to, topics), starts, 1),
         }
     }
@@ -90,11 +90,11 @@ impl Coordinator {
         id: &GroupId,
         mut topics: Vec<TopicResult>,
     ) {
-        self.fx.now = now;
+        self.cx.now = now;
         let not_found = || GroupError::new(ErrorCode::GroupIdNotFound, format!("Group {id} not found."));
         let state = match self.find_idle_share_group(id).and_then(|state| state.ok_or_else(not_found)) {
             Ok(state) => state,
-            Err(refused) => return self.fx.reply(to, Reply::ShareOffsets(Err(refused))),
+            Err(refused) => return self.cx.reply(to, Reply::ShareOffsets(Err(refused))),
         };
 
         for topic in topics.iter_mut().filter(|it| it.error.is_none() && !state.topics.contains_key(&it.id)) {
@@ -113,7 +113,7 @@ impl Coordinator {
             Ok(_) => {
                 self.begin_change(id, Cause::DeleteGroup(to), None, |state, step| state.plan_deletion(step, &|_| true))
             }
-            Err(refused) => self.fx.reply(to, Reply::Deleted(refused.error)),
+            Err(refused) => self.cx.reply(to, Reply::Deleted(refused.error)),
         }
     }
 

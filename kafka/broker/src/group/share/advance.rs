@@ -16,12 +16,12 @@ impl ShareGroup {
     pub(super) fn advance(&mut self, step: &mut Step<'_>, id: &MemberId, subscription_changed: bool) -> bool {
         // Compare the subscriptions with the topics only if either may have changed.
         let mut is_stale = subscription_changed;
-        if self.checked_topics_version.replace(step.fx.topics_version) != Some(step.fx.topics_version) || is_stale {
-            let lacks_state = !self.uninitialized(&step.fx.image).is_empty();
+        if self.checked_topics_version.replace(step.cx.topics_version) != Some(step.cx.topics_version) || is_stale {
+            let lacks_state = !self.uninitialized(&step.cx.image).is_empty();
             self.initialize_ms = lacks_state.then_some(self.initialize_ms.unwrap_or(0));
             is_stale = is_stale
-                || hash_topics(&step.fx.image, self.subscribed()) != self.metadata_hash
-                || (self.epoch == self.assignment_epoch && self.has_unassigned(&step.fx.image));
+                || hash_topics(&step.cx.image, self.subscribed()) != self.metadata_hash
+                || (self.epoch == self.assignment_epoch && self.has_unassigned(&step.cx.image));
         }
         if is_stale {
             self.bump_epoch(step);
@@ -37,7 +37,7 @@ impl ShareGroup {
         // The target may be older than the subscription.
         let mut partitions = member.target.clone();
         partitions
-            .retain(|id, _| step.fx.image.topic_by_id(*id).is_some_and(|it| member.metadata.subscribes_to(&it.name)));
+            .retain(|id, _| step.cx.image.topic_by_id(*id).is_some_and(|it| member.metadata.subscribes_to(&it.name)));
         let has_changed = partitions != member.current.partitions;
 
         let previous_epoch =
@@ -49,7 +49,7 @@ impl ShareGroup {
 
     pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.epoch = self.epoch.saturating_add(1);
-        self.metadata_hash = hash_topics(&step.fx.image, self.subscribed());
+        self.metadata_hash = hash_topics(&step.cx.image, self.subscribed());
         step.records.push(records::group_epoch(step.group, self));
 
         // No heartbeat will compute the empty assignment (KAFKA-20442).
@@ -60,13 +60,13 @@ impl ShareGroup {
     }
 
     pub(super) fn try_assign(&mut self, step: &mut Step<'_>) {
-        let interval_ms = step.fx.group_config_u64(step.group, "share.assignment.interval.ms");
+        let interval_ms = step.cx.group_config_u64(step.group, "share.assignment.interval.ms");
         if !step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             return;
         }
 
         let before = Vec::from_iter(self.members.values().map(|member| &member.target));
-        let targets = assignor::assign(&self.assignable(&step.fx.image), &before);
+        let targets = assignor::assign(&self.assignable(&step.cx.image), &before);
         assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
 
         // An assignment that changes nothing would make the partitions that are being initialized wait another
@@ -82,7 +82,7 @@ impl ShareGroup {
             }
         }
 
-        (self.assignment_epoch, self.assigned_wall_ms) = (self.epoch, step.fx.now.wall_ms);
+        (self.assignment_epoch, self.assigned_wall_ms) = (self.epoch, step.cx.now.wall_ms);
         step.records.push(records::assignment_epoch(step.group, self));
         tracing::info!(group = %step.group, epoch = self.epoch, members = self.members.len(), "share partitions assigned");
     }

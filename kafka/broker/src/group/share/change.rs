@@ -10,8 +10,8 @@ use super::admin::TopicResult;
 use super::memory::check_room;
 use super::records;
 use super::state::{ShareGroup, StateTopic};
-use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Effects, Reply};
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::effects::{GroupContext, Reply};
 use crate::group::ids::{GroupId, RequestTicket};
 use crate::group::limits::{SHARE_INITIALIZE_BACKOFF_MS, SHARE_RESET_ATTEMPTS_MAX};
 use crate::group::modern::{DeferredReply, Step, partition_count};
@@ -74,7 +74,7 @@ impl Change {
 pub(crate) struct Changes {
     by_token: HashMap<u64, Change>,
     next_token: u64,
-    /// For the persister. Each result goes to [`Coordinator::share_state_changed`] with the token.
+    /// For the persister. Each result goes to [`GroupCoordinator::share_state_changed`] with the token.
     pub(in crate::group) unsent: VecDeque<(u64, ShareKey, Operation)>,
 }
 
@@ -85,22 +85,22 @@ impl Changes {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Initializes the subscribed partitions that lack state, if that is due.
     pub(super) fn initialize_share_state(&mut self, id: &GroupId) {
         let Some(state) = self.groups.get_mut(id).and_then(|group| group.kind.of_mut::<ShareGroup>()) else { return };
-        if state.change.is_some() || state.initialize_ms.is_none_or(|ms| self.fx.now.mono_ms < ms) {
+        if state.change.is_some() || state.initialize_ms.is_none_or(|ms| self.cx.now.mono_ms < ms) {
             return;
         }
 
         let starts =
-            Vec::from_iter(state.uninitialized(&self.fx.image).into_iter().map(|key| (key, state.first_offset(key))));
+            Vec::from_iter(state.uninitialized(&self.cx.image).into_iter().map(|key| (key, state.first_offset(key))));
         if starts.is_empty() {
             state.initialize_ms = None;
-        } else if check_room(&self.fx, id, Some(state), starts.iter().map(|(key, _)| *key)).is_err() {
+        } else if check_room(&self.cx, id, Some(state), starts.iter().map(|(key, _)| *key)).is_err() {
             // The topics have grown since the members subscribed to them.
-            state.initialize_ms = Some(self.fx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
-            if self.fx.share_memory.pool.should_warn(self.fx.now.mono_ms) {
+            state.initialize_ms = Some(self.cx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
+            if self.cx.share_memory.pool.should_warn(self.cx.now.mono_ms) {
                 tracing::warn!(
                     group = %id, partitions = starts.len(),
                     "share partitions stay unassigned for lack of memory; delete unused share groups, or raise group.members.bytes.max"
@@ -165,7 +165,7 @@ impl Coordinator {
         key: PartitionKey,
         result: Result<(), ErrorCode>,
     ) {
-        self.fx.now = now;
+        self.cx.now = now;
         let Some(change) = self.share_changes.by_token.get_mut(&token) else {
             unreachable!("a change outlives its operations")
         };
@@ -213,12 +213,12 @@ impl Coordinator {
                         group = %id, partitions, ?error,
                         "share partitions were not initialized and stay unassigned; check __share_group_state, and delete unused share groups"
                     );
-                    state.initialize_ms = Some(step.fx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
+                    state.initialize_ms = Some(step.cx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
                 }
                 state.record_outcome(step, &change);
                 None
             }),
-            (Cause::Offsets(to, _), Some(error)) => self.fx.reply(*to, Reply::ShareOffsets(Err(error.into()))),
+            (Cause::Offsets(to, _), Some(error)) => self.cx.reply(*to, Reply::ShareOffsets(Err(error.into()))),
             (Cause::Offsets(to, topics), None) => self.share_step(id, |state, step| {
                 state.record_outcome(step, &change);
                 let mut topics = topics.clone();
@@ -231,7 +231,7 @@ impl Coordinator {
                 Some(DeferredReply { to: *to, reply: Reply::ShareOffsets(Ok(topics)) })
             }),
             (Cause::DeleteGroup(to), _) => match failure.or(partial_failure) {
-                Some(error) => self.fx.reply(*to, Reply::Deleted(error)),
+                Some(error) => self.cx.reply(*to, Reply::Deleted(error)),
                 None => self.write_group_tombstones(id, Some(*to)),
             },
         }
@@ -251,7 +251,7 @@ impl ShareGroup {
     /// `starts` are existing partitions with their start offsets.
     pub(super) fn plan_initialization(&mut self, step: &Step<'_>, starts: Vec<(PartitionKey, i64)>) -> Operations {
         let plan = |(key, start_offset): (PartitionKey, i64)| {
-            let new = || StateTopic { name: step.fx.image.topic_name(key.topic).into(), ..StateTopic::default() };
+            let new = || StateTopic { name: step.cx.image.topic_name(key.topic).into(), ..StateTopic::default() };
             let topic = self.topics.entry(key.topic).or_insert_with(new);
             topic.initializing.insert(key.index);
             topic.is_deleting = false;
@@ -265,7 +265,7 @@ impl ShareGroup {
         let mut operations = Vec::new();
         for (id, topic) in self.topics.iter_mut().filter(|(id, _)| is_wanted(**id)) {
             *topic = StateTopic { name: Arc::clone(&topic.name), is_deleting: true, ..StateTopic::default() };
-            let count = step.fx.image.topic_by_id(*id).map_or(0, |it| partition_count(it));
+            let count = step.cx.image.topic_by_id(*id).map_or(0, |it| partition_count(it));
             operations.extend((0..count).map(|index| (PartitionKey { topic: *id, index }, Operation::Delete)));
         }
         operations
@@ -289,14 +289,14 @@ impl ShareGroup {
 
 impl Group {
     /// A topic was deleted. The share coordinator deletes its state without being asked.
-    pub(in crate::group) fn forget_share_topic(&mut self, fx: &mut Effects, name: &str) {
+    pub(in crate::group) fn forget_share_topic(&mut self, cx: &mut GroupContext, name: &str) {
         let Some(state) = self.kind.of_mut::<ShareGroup>() else { return };
         let count = state.topics.len();
-        state.topics.retain(|id, topic| *topic.name != *name || fx.image.topic_by_id(*id).is_some());
+        state.topics.retain(|id, topic| *topic.name != *name || cx.image.topic_by_id(*id).is_some());
         if state.topics.len() < count {
-            state.recharge(fx, &self.id);
+            state.recharge(cx, &self.id);
             let records = vec![records::state_topics(&self.id, state)];
-            self.store(fx, records, None);
+            self.store(cx, records, None);
         }
     }
 }

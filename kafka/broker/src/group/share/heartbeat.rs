@@ -6,7 +6,7 @@ use super::records;
 use super::state::{MemberMetadata, ShareGroup, TYPE, restart_session};
 use crate::Now;
 use crate::group::consumer::heartbeat::HeartbeatReply;
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
 use crate::group::limits::SHARE_MEMBER_ID_CHARS_MAX;
@@ -60,13 +60,13 @@ impl ShareHeartbeat {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// The response waits for the commit of what has changed, but not for the share coordinator.
     pub(crate) fn share_heartbeat(&mut self, now: Now, to: RequestTicket, request: ShareHeartbeat) {
-        self.fx.now = now;
+        self.cx.now = now;
         let metadata = match self.check_share_heartbeat(&request) {
             Ok(metadata) => metadata,
-            Err(refused) => return self.fx.reply(to, Reply::ShareHeartbeat(Err(refused))),
+            Err(refused) => return self.cx.reply(to, Reply::ShareHeartbeat(Err(refused))),
         };
 
         self.share_step(&request.group, |state, step| {
@@ -104,7 +104,7 @@ impl Coordinator {
                         "The group's offsets are being changed.",
                     ));
                 }
-                let members_max = self.fx.image.layers().broker_parsed("group.share.max.size").unwrap_or(usize::MAX);
+                let members_max = self.cx.image.layers().broker_parsed("group.share.max.size").unwrap_or(usize::MAX);
                 check_size(TYPE, state.map_or(0, |state| state.members.len()), members_max)?;
             }
             (None, _) => return Err(GroupError::unknown_member(group, id)),
@@ -113,14 +113,14 @@ impl Coordinator {
         let metadata = request.metadata(member.map_or(&MemberMetadata::default(), |member| &member.metadata));
         if *epoch != LEAVE_EPOCH {
             if member.is_none_or(|member| member.metadata != metadata) {
-                check_member_record(&self.fx, &records::member(group, id, &metadata))?;
+                check_member_record(&self.cx, &records::member(group, id, &metadata))?;
             }
-            self.fx.check_memory(group, metadata.bytes(), member.map(|member| &member.charge))?;
+            self.cx.check_memory(group, metadata.bytes(), member.map(|member| &member.charge))?;
             if member.is_none_or(|member| member.metadata.topics != metadata.topics) {
                 // A topic that the group already reads must not lock out its members by growing.
                 let is_new = |key: &PartitionKey| state.is_none_or(|state| !state.topics.contains_key(&key.topic));
-                let partitions = partitions_of(&self.fx.image, metadata.topics.iter().map(|name| &**name));
-                check_room(&self.fx, group, state, partitions.filter(is_new))?;
+                let partitions = partitions_of(&self.cx.image, metadata.topics.iter().map(|name| &**name));
+                check_room(&self.cx, group, state, partitions.filter(is_new))?;
             }
         }
         Ok(metadata)
@@ -145,13 +145,13 @@ impl Coordinator {
         let Some(state) = group.kind.of_mut() else { unreachable!("the caller has checked the group's type") };
 
         // The members' timers share the group's own copy of its id.
-        let mut step = Step::new(&mut self.fx, &group.id);
+        let mut step = Step::new(&mut self.cx, &group.id);
         let deferred = apply(state, &mut step);
         let records = step.records;
         if !records.is_empty() {
-            state.recharge(&self.fx, id);
+            state.recharge(&self.cx, id);
         }
-        group.store(&mut self.fx, records, deferred);
+        group.store(&mut self.cx, records, deferred);
         self.groups.insert(group.id.clone(), group);
     }
 }
@@ -164,16 +164,16 @@ impl ShareGroup {
         let subscription_changed = member.metadata.topics != metadata.topics;
         if member.metadata != metadata {
             step.records.push(records::member(step.group, id, &metadata));
-            member.charge = step.fx.memory.charge(metadata.bytes());
+            member.charge = step.cx.memory.charge(metadata.bytes());
             member.metadata = metadata;
         }
-        restart_session(step.fx, step.group, id);
+        restart_session(step.cx, step.group, id);
         let has_changed = self.advance(step, id, subscription_changed);
 
         // Otherwise a new group would wait a whole interval for its first partitions.
-        let mut interval_ms = step.fx.group_config_u64(step.group, "share.heartbeat.interval.ms");
+        let mut interval_ms = step.cx.group_config_u64(step.group, "share.heartbeat.interval.ms");
         if self.epoch > self.assignment_epoch || self.initialize_ms.is_some() {
-            interval_ms = interval_ms.min(step.fx.settings.consumer.reconciliation_interval_ms);
+            interval_ms = interval_ms.min(step.cx.settings.consumer.reconciliation_interval_ms);
         }
 
         let current = &self.members[id].current;

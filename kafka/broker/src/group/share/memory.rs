@@ -2,7 +2,7 @@
 //! own: unused groups must not lock out the members of other groups.
 
 use super::state::{ShareGroup, StateTopic};
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::GroupId;
 use crate::group::limits::{SHARE_PARTITION_BYTES, SHARE_TOPIC_BYTES};
 use crate::group::modern::GroupError;
@@ -12,8 +12,8 @@ use protocol::btree::CollectBTree;
 
 impl ShareGroup {
     /// A group that is loaded from the log is charged even beyond the budget.
-    pub(super) fn recharge(&mut self, fx: &Effects, id: &GroupId) {
-        self.charge = fx.share_memory.charge(self.bytes(id));
+    pub(super) fn recharge(&mut self, cx: &GroupContext, id: &GroupId) {
+        self.charge = cx.share_memory.charge(self.bytes(id));
     }
 
     fn bytes(&self, id: &GroupId) -> usize {
@@ -25,7 +25,7 @@ impl ShareGroup {
 
 /// Whether the group may have state for these partitions as well. `state` is `None` for a new group.
 pub(super) fn check_room(
-    fx: &Effects,
+    cx: &GroupContext,
     id: &GroupId,
     state: Option<&ShareGroup>,
     partitions: impl Iterator<Item = PartitionKey>,
@@ -39,7 +39,7 @@ pub(super) fn check_room(
 
     let before = state.map_or(id.as_str().len(), |state| state.bytes(id));
     let after = before + SHARE_TOPIC_BYTES * added_topics.len() + SHARE_PARTITION_BYTES * added.len();
-    if fx.share_memory.has_room_for(after, state.map(|state| &state.charge)) {
+    if cx.share_memory.has_room_for(after, state.map(|state| &state.charge)) {
         return Ok(());
     }
     let message =

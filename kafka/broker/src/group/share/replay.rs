@@ -2,7 +2,7 @@
 
 use super::records::{self, ASSIGNMENT_EPOCH, CURRENT, EPOCH, MEMBER, TARGET, TOPICS};
 use super::state::{ShareGroup, restart_session};
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::GroupId;
 use crate::group::modern::Replay;
 use crate::group::modern::records::ModernRecord;
@@ -51,9 +51,9 @@ impl Replay for ShareGroup {
         Ok(())
     }
 
-    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+    fn finish_replay(&mut self, cx: &mut GroupContext, group: &GroupId) {
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
-        self.recharge(fx, group);
-        self.members.keys().for_each(|id| restart_session(fx, group, id));
+        self.recharge(cx, group);
+        self.members.keys().for_each(|id| restart_session(cx, group, id));
     }
 }

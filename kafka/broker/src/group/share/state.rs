@@ -2,7 +2,7 @@
 
 use super::records;
 use crate::group::consumer::partitions::PartitionSet;
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::ASSIGNED_TOPIC_BYTES;
 use crate::group::memory::{Charge, MemberMemory};
@@ -98,8 +98,8 @@ impl ShareGroup {
     }
 }
 
-pub(super) fn restart_session(fx: &mut Effects, group: &GroupId, id: &MemberId) {
-    fx.set_timer(Timer::Session(group.clone(), id.clone()), fx.group_config_u64(group, "share.session.timeout.ms"));
+pub(super) fn restart_session(cx: &mut GroupContext, group: &GroupId, id: &MemberId) {
+    cx.set_timer(Timer::Session(group.clone(), id.clone()), cx.group_config_u64(group, "share.session.timeout.ms"));
 }
 
 impl ModernGroup for ShareGroup {
@@ -128,7 +128,7 @@ impl ModernGroup for ShareGroup {
     }
 
     fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        step.fx.timers.cancel(Timer::Session(step.group.clone(), id.clone()));
+        step.cx.timers.cancel(Timer::Session(step.group.clone(), id.clone()));
         self.members.remove(id);
         if self.members.is_empty() {
             // An empty map keeps its first node.

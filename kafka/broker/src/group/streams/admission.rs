@@ -8,7 +8,7 @@ use super::tasks::{Task, Tasks};
 use super::topology::Topology;
 use super::{TYPE, records};
 use crate::config::value::words_of;
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::MemberId;
 use crate::group::modern::{self, GroupError, JOIN_EPOCH, STATIC_LEAVE_EPOCH, hash_topics};
 use protocol::ErrorCode;
@@ -28,10 +28,10 @@ pub(super) struct Admitted {
 
 impl StreamsGroup {
     /// Validates a heartbeat that does not leave.
-    pub(super) fn admit(&self, fx: &mut Effects, request: &StreamsHeartbeat<'_>) -> Result<Admitted, GroupError> {
+    pub(super) fn admit(&self, cx: &mut GroupContext, request: &StreamsHeartbeat<'_>) -> Result<Admitted, GroupError> {
         let group = &request.group;
         let replaces = match request.body.member_epoch {
-            JOIN_EPOCH => self.check_join(fx, request)?,
+            JOIN_EPOCH => self.check_join(cx, request)?,
             epoch => {
                 let current = &self.find(request)?.current;
                 let is_covered = || request.owned.as_ref().is_some_and(|owned| current.covers(owned));
@@ -40,14 +40,14 @@ impl StreamsGroup {
             }
         };
 
-        let topology = self.check_topology(fx, request)?;
+        let topology = self.check_topology(cx, request)?;
         let is_fresh = |layout: &&Arc<Layout>| {
-            self.checked_topics_version == Some(fx.topics_version)
-                || layout.metadata_hash == hash_topics(&fx.image, &topology.topics)
+            self.checked_topics_version == Some(cx.topics_version)
+                || layout.metadata_hash == hash_topics(&cx.image, &topology.topics)
         };
         let layout = match self.layout.as_ref().filter(is_fresh) {
             Some(layout) => layout.clone(),
-            None => Arc::new(Layout::derive(&topology, &fx.image)?),
+            None => Arc::new(Layout::derive(&topology, &cx.image)?),
         };
         let before = self.members.get(replaces.as_ref().unwrap_or(&request.member));
         if let Some((owned, before)) = request.owned.as_ref().zip(before).filter(|_| layout.is_ready()) {
@@ -55,8 +55,8 @@ impl StreamsGroup {
         }
 
         let config = AssignmentConfig {
-            standbys: fx.group_config_u64(group, "streams.num.standby.replicas") as usize,
-            rack_tags: words_of(&fx.group_config_str(group, "streams.rack.aware.assignment.tags"))
+            standbys: cx.group_config_u64(group, "streams.num.standby.replicas") as usize,
+            rack_tags: words_of(&cx.group_config_str(group, "streams.rack.aware.assignment.tags"))
                 .collect::<Vec<_>>()
                 .join(","),
         };
@@ -64,11 +64,11 @@ impl StreamsGroup {
         let charge = before.map(|it| &it.charge);
 
         // Task offsets are only hints for the assignor, whereas a refusal ends the stream thread.
-        if !fx.memory.has_room_for(member.bytes(&request.member), charge) {
+        if !cx.memory.has_room_for(member.bytes(&request.member), charge) {
             (member.offsets, member.end_offsets) = (TaskOffsets::default(), TaskOffsets::default());
         }
-        fx.check_memory(group, member.bytes(&request.member), charge)?;
-        fx.check_memory(group, group_bytes(&topology, Some(&layout), &config), Some(&self.charge))?;
+        cx.check_memory(group, member.bytes(&request.member), charge)?;
+        cx.check_memory(group, group_bytes(&topology, Some(&layout), &config), Some(&self.charge))?;
 
         Ok(Admitted { replaces, member, topology, layout, config })
     }
@@ -84,13 +84,13 @@ impl StreamsGroup {
     }
 
     /// Returns the static member that is replaced, if any.
-    fn check_join(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Option<MemberId>, GroupError> {
+    fn check_join(&self, cx: &GroupContext, request: &StreamsHeartbeat<'_>) -> Result<Option<MemberId>, GroupError> {
         let id = &request.member;
         let is_member = self.members.contains_key(id);
         let Some((instance, holder)) = request.instance.as_ref().and_then(|it| self.static_members.get_key_value(it))
         else {
             if !is_member {
-                let members_max = fx.image.layers().broker_parsed("group.streams.max.size").unwrap_or(usize::MAX);
+                let members_max = cx.image.layers().broker_parsed("group.streams.max.size").unwrap_or(usize::MAX);
                 modern::check_size(TYPE, self.members.len(), members_max)?;
             }
             return Ok(None);
@@ -110,7 +110,7 @@ impl StreamsGroup {
     }
 
     /// The group's topology after this heartbeat.
-    fn check_topology(&self, fx: &Effects, request: &StreamsHeartbeat<'_>) -> Result<Arc<Topology>, GroupError> {
+    fn check_topology(&self, cx: &GroupContext, request: &StreamsHeartbeat<'_>) -> Result<Arc<Topology>, GroupError> {
         match (&self.topology, &request.topology) {
             (Some(known), Some(sent)) if sent.epoch >= known.epoch && sent != known => Err(GroupError::invalid(
                 "Topology updates are not supported yet. Use a new application.id, or stop the application and delete its \
@@ -120,7 +120,7 @@ impl StreamsGroup {
             (None, Some(sent)) => {
                 let bytes = HEADER_LEN + records::topology(&request.group, sent).size_bytes_max();
                 let what = "bytes of topology, which must fit max.message.bytes of __consumer_offsets";
-                check_limit(ErrorCode::StreamsInvalidTopology, what, bytes, fx.settings.batch_bytes_max)?;
+                check_limit(ErrorCode::StreamsInvalidTopology, what, bytes, cx.settings.batch_bytes_max)?;
                 Ok(sent.clone())
             }
             (None, None) => {

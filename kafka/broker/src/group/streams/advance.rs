@@ -6,7 +6,7 @@ use super::status::{Status, StatusCode};
 use super::sticky::{self, Candidate};
 use super::tasks::{Role, Task, Tasks};
 use super::{reconcile, records};
-use crate::group::effects::{Effects, timeout_ms};
+use crate::group::effects::{GroupContext, timeout_ms};
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::{MemberState, Step};
 use crate::group::timers::Timer;
@@ -27,11 +27,11 @@ impl StreamsGroup {
         let delayed = |cause| {
             Some(StatusCode::AssignmentDelayed.with(format!("Assignment delayed due to the configured {cause}.")))
         };
-        if step.fx.now.mono_ms < self.delayed_until_ms {
-            step.fx.timers.set(Timer::Assign(step.group.clone()), self.delayed_until_ms);
+        if step.cx.now.mono_ms < self.delayed_until_ms {
+            step.cx.timers.set(Timer::Assign(step.group.clone()), self.delayed_until_ms);
             return delayed("initial rebalance delay");
         }
-        let interval_ms = step.fx.group_config_u64(step.group, "streams.assignment.interval.ms");
+        let interval_ms = step.cx.group_config_u64(step.group, "streams.assignment.interval.ms");
         if !step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             return delayed("assignment interval");
         }
@@ -58,7 +58,7 @@ impl StreamsGroup {
         }
 
         self.assignment_epoch = self.metadata.epoch;
-        self.assigned_wall_ms = step.fx.now.wall_ms;
+        self.assigned_wall_ms = step.cx.now.wall_ms;
         step.records.push(records::assignment_epoch(step.group, self));
         tracing::info!(
             group = %step.group, epoch = self.assignment_epoch, members = self.members.len(), tasks = tasks.len(), "tasks assigned"
@@ -104,16 +104,16 @@ impl StreamsGroup {
         let has_changed = next.assigned != member.current.assigned;
         step.records.push(records::current(step.group, id, &next));
         self.put_current(id, next);
-        self.watch_revocation(step.fx, step.group, id);
+        self.watch_revocation(step.cx, step.group, id);
         has_changed
     }
 
     /// Starts the rebalance timeout of a member that must revoke tasks, and cancels that of any other.
-    pub(super) fn watch_revocation(&self, fx: &mut Effects, group: &GroupId, id: &MemberId) {
+    pub(super) fn watch_revocation(&self, cx: &mut GroupContext, group: &GroupId, id: &MemberId) {
         let (member, timer) = (&self.members[id], Timer::Rebalance(group.clone(), id.clone()));
         match member.current.state {
-            MemberState::Unrevoked => fx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms)),
-            MemberState::Stable | MemberState::Unreleased => fx.timers.cancel(timer),
+            MemberState::Unrevoked => cx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms)),
+            MemberState::Stable | MemberState::Unreleased => cx.timers.cancel(timer),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::state::StreamsGroup;
 use super::status::{Status, summarize};
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::ids::GroupId;
 use crate::group::limits::CREATION_ERROR_BYTES_MAX;
 use crate::group::modern::Step;
@@ -39,11 +39,11 @@ impl StreamsGroup {
         }
 
         // As in Kafka, attempts are two heartbeat intervals apart however many members there are.
-        let now_ms = step.fx.now.mono_ms;
+        let now_ms = step.cx.now.mono_ms;
         if now_ms < self.creation.retry_at_ms {
             return Some((status, Vec::new()));
         }
-        self.creation.retry_at_ms = now_ms + 2 * step.fx.group_config_u64(step.group, "streams.heartbeat.interval.ms");
+        self.creation.retry_at_ms = now_ms + 2 * step.cx.group_config_u64(step.group, "streams.heartbeat.interval.ms");
 
         let config = |(name, value): (&String, &String)| CreatableTopicConfig {
             name: name.clone().into(),
@@ -61,7 +61,7 @@ impl StreamsGroup {
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Internal topics of a group were not created, for these reasons. Success shows in the metadata image instead.
     pub(crate) fn on_creation_failed(&mut self, group: &GroupId, errors: &[String]) {
         let Some(state) = self.modern_mut::<StreamsGroup>(group) else { return };

@@ -4,7 +4,7 @@ use super::layout::Layout;
 use super::member::StreamsMember;
 use super::state::StreamsGroup;
 use super::topology::Topology;
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::ModernGroup;
 use protocol::ErrorCode;
@@ -22,7 +22,7 @@ pub(crate) struct DescribedStreamsGroup {
     pub(crate) members: Vec<(MemberId, StreamsMember)>,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// `Ok(None)` if no streams group has that id.
     pub(crate) fn describe_streams(&self, group: &GroupId) -> Result<Option<DescribedStreamsGroup>, ErrorCode> {
         self.check_group_id_and_active(group)?;

@@ -13,7 +13,7 @@ use super::tasks::Tasks;
 use super::{TYPE, records};
 use crate::Now;
 use crate::config::value::words_of;
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{MemberId, RequestTicket};
 use crate::group::modern::{DeferredReply, GroupError, JOIN_EPOCH, STATIC_LEAVE_EPOCH, Step};
@@ -50,7 +50,7 @@ pub(crate) struct ClientConfig {
 
 type Creatable = Vec<CreatableTopic<'static>>;
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles StreamsGroupHeartbeat. The response waits until what changed is durable.
     ///
     /// Returns the internal topics that the caller has to create on behalf of the client; `may_create` holds for all of
@@ -62,9 +62,9 @@ impl Coordinator {
         request: &StreamsHeartbeat<'_>,
         may_create: &dyn Fn(&str) -> bool,
     ) -> Creatable {
-        self.fx.now = now;
+        self.cx.now = now;
         self.try_streams_heartbeat(to, request, may_create).unwrap_or_else(|refused| {
-            self.fx.reply(to, Reply::StreamsHeartbeat(Err(refused)));
+            self.cx.reply(to, Reply::StreamsHeartbeat(Err(refused)));
             Vec::new()
         })
     }
@@ -85,10 +85,10 @@ impl Coordinator {
         let group = self.groups.get(id);
         let (admitted, records) = match group.and_then(|group| group.kind.of::<StreamsGroup>()) {
             Some(state) if epoch < JOIN_EPOCH => (state.find(request).map(|_| None)?, Vec::new()),
-            Some(state) => (Some(state.admit(&mut self.fx, request)?), Vec::new()),
+            Some(state) => (Some(state.admit(&mut self.cx, request)?), Vec::new()),
             None if epoch == JOIN_EPOCH && group.is_none_or(Group::is_convertible) => {
                 let state = StreamsGroup::initial();
-                (Some(state.admit(&mut self.fx, request)?), self.convert(id, Box::new(state)))
+                (Some(state.admit(&mut self.cx, request)?), self.convert(id, Box::new(state)))
             }
             None if group.is_some() => return Err(GroupError::other_type(id, TYPE)),
             None if epoch < JOIN_EPOCH => return not_found(format!("Group {id} not found.")),
@@ -102,13 +102,13 @@ impl Coordinator {
         }
 
         // The members' timers share the group's own copy of its id.
-        let mut step = Step { fx: &mut self.fx, group: &group.id, records };
+        let mut step = Step { cx: &mut self.cx, group: &group.id, records };
         let (reply, creatable) = match admitted {
             Some(admitted) => state.heartbeat(&mut step, request, admitted, may_create),
             None => (state.leave(&mut step, &request.member, epoch), Vec::new()),
         };
         let records = step.records;
-        group.store(&mut self.fx, records, Some(DeferredReply { to, reply: Reply::StreamsHeartbeat(Ok(reply)) }));
+        group.store(&mut self.cx, records, Some(DeferredReply { to, reply: Reply::StreamsHeartbeat(Ok(reply)) }));
         Ok(creatable)
     }
 }
@@ -130,30 +130,30 @@ impl StreamsGroup {
         admitted: Admitted,
         may_create: &dyn Fn(&str) -> bool,
     ) -> (StreamsReply, Creatable) {
-        let (id, now_ms) = (&request.member, step.fx.now.mono_ms);
+        let (id, now_ms) = (&request.member, step.cx.now.mono_ms);
 
         // The first member starts the initial delay, so that the threads of a starting application share one
         // assignment.
         if self.members.is_empty() && self.delayed_until_ms <= now_ms {
-            self.delayed_until_ms = now_ms + step.fx.group_config_u64(step.group, "streams.initial.rebalance.delay.ms");
+            self.delayed_until_ms = now_ms + step.cx.group_config_u64(step.group, "streams.initial.rebalance.delay.ms");
         }
 
         let member_changed = self.update_member(step, id, &admitted);
         let inputs_changed = self.update_inputs(step, admitted);
         if member_changed || inputs_changed {
             self.bump_epoch(step);
-            self.recharge(&step.fx.memory);
+            self.recharge(&step.cx.memory);
         }
         let delayed = self.update_targets(step);
         let tasks_changed = self.reconcile(step, id, request.owned.as_ref(), Promotion::of(request.sender.version));
-        restart_session(step.fx, step.group, id);
+        restart_session(step.cx, step.group, id);
 
         let (obstacle, creatable) = self.review_topics(step, may_create).unzip();
         let statuses = [self.stale_topology(id), delayed, obstacle, self.shutdown(), self.missing_tags(request)];
-        let directory = self.directory(&step.fx.image);
+        let directory = self.directory(&step.cx.image);
 
         let Some(member) = self.members.get_mut(id) else { unreachable!("the member was admitted") };
-        member.charge_to(id, &step.fx.memory);
+        member.charge_to(id, &step.cx.memory);
 
         let has_epoch = request.body.member_epoch == member.current.epoch;
         if tasks_changed {
@@ -173,9 +173,9 @@ impl StreamsGroup {
             member: id.to_string(),
             epoch: member.current.epoch,
             config: Some(ClientConfig {
-                heartbeat_interval_ms: step.fx.group_config_u64(step.group, "streams.heartbeat.interval.ms"),
-                task_offset_interval_ms: step.fx.group_config_u64(step.group, "streams.task.offset.interval.ms"),
-                acceptable_recovery_lag: step.fx.group_config_u64(step.group, "streams.acceptable.recovery.lag"),
+                heartbeat_interval_ms: step.cx.group_config_u64(step.group, "streams.heartbeat.interval.ms"),
+                task_offset_interval_ms: step.cx.group_config_u64(step.group, "streams.task.offset.interval.ms"),
+                acceptable_recovery_lag: step.cx.group_config_u64(step.group, "streams.acceptable.recovery.lag"),
             }),
             statuses: statuses.into_iter().flatten().collect(),
             tasks: lacks_tasks.then(|| assigned.clone()),
@@ -218,7 +218,7 @@ impl StreamsGroup {
             GroupMetadata { metadata_hash: layout.metadata_hash, validated_topology_epoch, config, ..self.metadata };
         self.topology = Some(topology);
         self.layout = Some(layout);
-        self.checked_topics_version = Some(step.fx.topics_version);
+        self.checked_topics_version = Some(step.cx.topics_version);
         std::mem::replace(&mut self.metadata, metadata) != self.metadata
     }
 

@@ -3,7 +3,7 @@
 use super::member::{Current, StreamsMember};
 use super::records;
 use super::state::StreamsGroup;
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::{JOIN_EPOCH, MemberState, STATIC_LEAVE_EPOCH, Step, cancel_timers};
 use crate::group::timers::Timer;
@@ -18,7 +18,7 @@ impl StreamsGroup {
 
         if self.members.is_empty() {
             self.shutdown_requester = None;
-            self.recharge(&step.fx.memory);
+            self.recharge(&step.cx.memory);
 
             // No heartbeat is left to compute the empty assignment.
             self.assignment_epoch = self.metadata.epoch;
@@ -35,7 +35,7 @@ impl StreamsGroup {
         // Its successor starts again at epoch 0.
         away.active_since = away.actives().map(|task| (task.clone(), JOIN_EPOCH)).collect();
 
-        step.fx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
+        step.cx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
         step.records.push(records::current(step.group, id, &away));
         self.put_current(id, away);
     }
@@ -51,12 +51,12 @@ impl StreamsGroup {
 
     fn erase(&mut self, step: &mut Step<'_>, id: &MemberId) -> Option<StreamsMember> {
         let member = self.take(id)?;
-        cancel_timers(step.fx, step.group, id);
+        cancel_timers(step.cx, step.group, id);
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
         Some(member)
     }
 }
 
-pub(super) fn restart_session(fx: &mut Effects, group: &GroupId, id: &MemberId) {
-    fx.set_timer(Timer::Session(group.clone(), id.clone()), fx.group_config_u64(group, "streams.session.timeout.ms"));
+pub(super) fn restart_session(cx: &mut GroupContext, group: &GroupId, id: &MemberId) {
+    cx.set_timer(Timer::Session(group.clone(), id.clone()), cx.group_config_u64(group, "streams.session.timeout.ms"));
 }

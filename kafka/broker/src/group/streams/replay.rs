@@ -7,7 +7,7 @@ use super::records::{self, ASSIGNMENT, CURRENT, GROUP, MEMBER, TARGET, TOPOLOGY}
 use super::state::StreamsGroup;
 use super::tasks::Role;
 use super::topology::Topology;
-use crate::group::effects::Effects;
+use crate::group::effects::GroupContext;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::records::ModernRecord;
 use crate::group::modern::{INITIAL_EPOCH, Replay};
@@ -53,15 +53,15 @@ impl Replay for StreamsGroup {
     }
 
     /// All records were replayed. The first heartbeat finds out whether topics have changed meanwhile.
-    fn finish_replay(&mut self, fx: &mut Effects, group: &GroupId) {
+    fn finish_replay(&mut self, cx: &mut GroupContext, group: &GroupId) {
         self.metadata.epoch = self.metadata.epoch.max(self.assignment_epoch).max(INITIAL_EPOCH);
-        self.layout = self.topology.as_ref().and_then(|it| Layout::derive(it, &fx.image).ok()).map(Arc::new);
-        self.recharge(&fx.memory);
+        self.layout = self.topology.as_ref().and_then(|it| Layout::derive(it, &cx.image).ok()).map(Arc::new);
+        self.recharge(&cx.memory);
 
         self.members.values_mut().for_each(|member| member.has_foreign_endpoints = true);
         for id in self.members.keys() {
-            restart_session(fx, group, id);
-            self.watch_revocation(fx, group, id);
+            restart_session(cx, group, id);
+            self.watch_revocation(cx, group, id);
         }
     }
 }

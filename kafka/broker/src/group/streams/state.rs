@@ -30,7 +30,7 @@ pub(crate) struct StreamsGroup {
     /// The topology of the first member. It is `None` only if its record was lost.
     pub(super) topology: Option<Arc<Topology>>,
     pub(super) layout: Option<Arc<Layout>>,
-    /// `Effects::topics_version` when `layout` was last verified.
+    /// `GroupContext::topics_version` when `layout` was last verified.
     pub(super) checked_topics_version: Option<u64>,
     pub(super) members: BTreeMap<MemberId, StreamsMember>,
     /// Invariant: exactly the members with an instance id.

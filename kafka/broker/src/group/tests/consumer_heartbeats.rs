@@ -372,7 +372,7 @@ fn only_an_empty_consumer_group_can_be_deleted() {
 #[test]
 fn a_full_consumer_group_refuses_new_members() {
     let mut s = Scene::with_topics(&[("t", 2)]);
-    s.coordinator.fx.settings.consumer.members_max = 1;
+    s.coordinator.cx.settings.consumer.members_max = 1;
     s.beat_now(Beat::join("a")).unwrap();
     assert_eq!(s.beat_now(Beat::join("b")), Err(ErrorCode::GroupMaxSizeReached));
     assert!(s.beat_now(Beat::join("a")).is_ok(), "a current member may rejoin");
@@ -398,7 +398,7 @@ fn group_configs_override_the_broker_within_its_bounds() {
     for (key, value) in keys.into_iter().zip(["50000", "1"]) {
         s.change_topics(&[record::config(ResourceType::Group, "g", key, Some(value))]);
     }
-    assert_eq!(keys.map(|key| s.coordinator.fx.group_config_u64(&"g".into(), key)), [50_000, 5_000, 1_000]);
+    assert_eq!(keys.map(|key| s.coordinator.cx.group_config_u64(&"g".into(), key)), [50_000, 5_000, 1_000]);
 }
 
 #[test]
@@ -480,6 +480,6 @@ fn a_dynamic_assignment_interval_is_bounded_for_every_group_type() {
     for group_type in ["consumer", "share", "streams"] {
         let key = format!("{group_type}.assignment.interval.ms");
         s.change_topics(&[record::config(ResourceType::Broker, "", &format!("group.{key}"), Some("99999"))]);
-        assert_eq!(s.coordinator.fx.group_config_u64(&"g".into(), &key), 15_000, "{key}");
+        assert_eq!(s.coordinator.cx.group_config_u64(&"g".into(), &key), 15_000, "{key}");
     }
 }

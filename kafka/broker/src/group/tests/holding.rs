@@ -21,7 +21,7 @@ impl Scene {
         let ticket = self.ticket();
         match waits {
             Some(ms) => self.coordinator.hold(ticket, request, ms),
-            None => self.coordinator.fx.reply(ticket, Reply::Heartbeat(outcome.err().unwrap_or(ErrorCode::None))),
+            None => self.coordinator.cx.reply(ticket, Reply::Heartbeat(outcome.err().unwrap_or(ErrorCode::None))),
         }
         self.pump();
         if self.is_waiting(ticket) { Ok(ticket) } else { Err(self.heartbeat_reply(ticket)) }

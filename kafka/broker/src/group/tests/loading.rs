@@ -103,7 +103,7 @@ fn unknown_and_malformed_records_change_nothing() {
 fn a_group_that_outgrew_the_limit_rebalances_at_start() {
     let mut s = Scene::new();
     s.stable(3);
-    s.coordinator.fx.settings.members_max = 2;
+    s.coordinator.cx.settings.members_max = 2;
     s.restart();
     assert_eq!(s.state(), "PreparingRebalance");
 }
@@ -146,7 +146,7 @@ fn member_metadata_is_described_only_while_the_group_is_stable() {
 fn a_topic_deleted_during_a_load_loses_its_offsets() {
     let mut s = Scene::new();
     s.commit_with(commit_request("", -1, &[("t", 0, 1), ("u", 0, 2)]));
-    s.coordinator = Coordinator::new(s.coordinator.fx.settings.clone(), 44, s.now);
+    s.coordinator = GroupCoordinator::new(s.coordinator.cx.settings.clone(), 44, s.now);
     s.coordinator.set_partition_count(1);
     s.coordinator.begin_load(0);
     for record in &s.log {

@@ -155,7 +155,7 @@ fn an_upgrade_fails_a_waiting_join() {
 #[test]
 fn the_policy_and_unsupported_protocols_prevent_a_migration() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    s.coordinator.fx.settings.consumer.migration.upgrades = false;
+    s.coordinator.cx.settings.consumer.migration.upgrades = false;
     classic(&mut s);
     assert_eq!(s.beat_now(Beat::join("n")), Err(ErrorCode::GroupIdNotFound));
     assert_eq!(s.state(), "Stable");
@@ -169,7 +169,7 @@ fn the_policy_and_unsupported_protocols_prevent_a_migration() {
     assert_eq!(s.beat_now(Beat::join("n")), Err(ErrorCode::GroupIdNotFound), "its subscriptions cannot be read");
 
     let mut s = Scene::with_topics(&[("t", 4)]);
-    s.coordinator.fx.settings.consumer.migration.downgrades = false;
+    s.coordinator.cx.settings.consumer.migration.downgrades = false;
     let old = classic(&mut s);
     s.beat_now(Beat::join("n")).unwrap();
     s.beat_now(Beat::at("n", -1)).unwrap();
@@ -213,7 +213,7 @@ fn a_static_member_changes_its_protocol_and_keeps_its_assignment() {
 #[test]
 fn with_migration_disabled_no_classic_member_joins() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    let policy = &mut s.coordinator.fx.settings.consumer.migration;
+    let policy = &mut s.coordinator.cx.settings.consumer.migration;
     (policy.upgrades, policy.downgrades) = (false, false);
     s.beat_now(Beat::join("n").instance("i")).unwrap();
 
@@ -251,7 +251,7 @@ fn a_classic_member_rejoins_only_after_a_deferred_assignment() {
 #[test]
 fn a_consumer_group_of_only_classic_members_rebalances_after_a_member_leaves() {
     let mut s = Scene::with_topics(&[("t", 4)]);
-    s.coordinator.fx.settings.consumer.migration.downgrades = false;
+    s.coordinator.cx.settings.consumer.migration.downgrades = false;
     let id = classic(&mut s);
     s.beat_now(Beat::join("n")).unwrap();
     let (generation, assigned) = rejoin(&mut s, &id, 1, &[0, 1, 2, 3]);

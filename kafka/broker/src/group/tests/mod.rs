@@ -24,7 +24,7 @@ use super::classic::leave::MemberIdentity;
 use super::classic::member::Protocol;
 use super::classic::sync::{SyncReply, SyncRequest};
 use super::commit::{CommitPartition, CommitReply, CommitRequest, CommitTopic};
-use super::coordinator::Coordinator;
+use super::coordinator::GroupCoordinator;
 use super::effects::{GroupOutput, Reply};
 use super::ids::{AppendToken, GroupId, InstanceId, MemberId, RequestTicket};
 use super::records::GroupRecord;
@@ -54,7 +54,7 @@ enum Disk {
 
 /// A coordinator of one partition, with its clock, its disk and its responses.
 struct Scene {
-    coordinator: Coordinator,
+    coordinator: GroupCoordinator,
     now: Now,
     disk: Disk,
     /// Durable records, in order.
@@ -138,7 +138,7 @@ impl Scene {
         let mut settings = GroupSettings::default();
         change(&mut settings);
         let now = Now { mono_ms: 1_000, wall_ms: 1_700_000_000_000 };
-        let mut coordinator = Coordinator::new(settings, 42, now);
+        let mut coordinator = GroupCoordinator::new(settings, 42, now);
         let statics = [("group.heartbeat.hold.ms".to_owned(), "5000".to_owned())].into();
         let broker = BrokerSettings::new(1, Vec::new(), statics);
         coordinator.set_image(Arc::new(MetadataImage::new(Arc::new(broker))));
@@ -163,9 +163,9 @@ impl Scene {
 
     /// As [`Scene::restart`], with only the first records durable.
     fn restart_from(&mut self, records: usize) {
-        let settings = self.coordinator.fx.settings.clone();
-        let image = Arc::clone(&self.coordinator.fx.image);
-        self.coordinator = Coordinator::new(settings, 43 + records as u128, self.now);
+        let settings = self.coordinator.cx.settings.clone();
+        let image = Arc::clone(&self.coordinator.cx.image);
+        self.coordinator = GroupCoordinator::new(settings, 43 + records as u128, self.now);
         self.coordinator.set_image(image);
         self.coordinator.set_partition_count(1);
         self.coordinator.begin_load(0);
@@ -184,7 +184,7 @@ impl Scene {
     }
 
     /// Passes a request to the coordinator with a new ticket, and processes the outputs.
-    fn submit(&mut self, request: impl FnOnce(&mut Coordinator, Now, RequestTicket)) -> RequestTicket {
+    fn submit(&mut self, request: impl FnOnce(&mut GroupCoordinator, Now, RequestTicket)) -> RequestTicket {
         let ticket = self.ticket();
         request(&mut self.coordinator, self.now, ticket);
         self.pump();

@@ -123,7 +123,7 @@ fn an_abandoned_group_expires_and_leaves_nothing() {
     scene.wait(6 * DAY_MS);
     assert_eq!(listed(&scene), [("streams", "Empty")]);
     scene.wait(2 * DAY_MS);
-    assert_eq!((listed(&scene), scene.coordinator.fx.memory.used()), (vec![], 0));
+    assert_eq!((listed(&scene), scene.coordinator.cx.memory.used()), (vec![], 0));
 
     scene.restart();
     assert_eq!(listed(&scene), []);

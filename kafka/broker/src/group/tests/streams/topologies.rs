@@ -193,5 +193,5 @@ fn task_offsets_that_do_not_fit_are_dropped_and_the_member_stays() {
         scene.streams(Request { task_offsets: Some((0..reported).map(offset).collect()), ..a.request() }).unwrap();
         assert_eq!(scene.streams_group().members[0].1.offsets.len(), kept);
     }
-    assert!(scene.coordinator.fx.memory.used() <= 1 << 20);
+    assert!(scene.coordinator.cx.memory.used() <= 1 << 20);
 }

@@ -6,10 +6,10 @@
 //! the full state, so a failed write does not invalidate later ones.
 
 use super::decide::{Decision, DecisionContext, decide};
-use super::ending::PendingMarkers;
 use super::limits::{
     DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES, ID_BYTES_MAX, PARTITION_BYTES, PARTITION_COPY_BYTES, WRITE_WAIT_MS,
 };
+use super::markers::PendingMarkers;
 use super::query::{Filter, TxnOutcome, TxnQuery, TxnRequest, TxnResult};
 use super::record;
 use super::settings::TxnSettings;

@@ -6,7 +6,7 @@
 //! 1. EndTxn arrives as a [`query`], which [`service`] passes to the [`coordinator`].
 //! 2. [`decide`] validates it against the transactional id's [`state`], and returns the next state, `PrepareCommit`.
 //! 3. The coordinator appends that as a [`record`], and responds once it is durable. The transaction is now committed.
-//! 4. [`ending`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
+//! 4. [`markers`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
 //!    appends the marker in `partition/produce/txn_markers.rs`, and responds once the high watermark has passed it.
 //! 5. When every partition has responded, the coordinator appends `CompleteCommit`, and the next transaction may begin.
 //!
@@ -16,8 +16,8 @@
 
 pub(crate) mod coordinator;
 mod decide;
-mod ending;
 pub(crate) mod limits;
+mod markers;
 mod memory;
 pub(crate) mod query;
 pub(crate) mod record;
@@ -25,6 +25,7 @@ pub(crate) mod remote;
 pub(crate) mod service;
 pub(crate) mod settings;
 pub(crate) mod state;
+mod timers;
 
 #[doc(hidden)]
 pub use crate::compat::in_txn::*;

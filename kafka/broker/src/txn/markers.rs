@@ -1,0 +1,127 @@
+//! Completes prepared transactions. Markers are resent until every partition has committed one.
+
+use super::coordinator::{Markers, TxnCoordinator, TxnOutput};
+use super::limits::{RETRY_MS_MAX, RETRY_MS_MIN};
+use super::state::{State, TxnId};
+use crate::Now;
+use crate::group::offsets::TopicPartition;
+use protocol::ErrorCode;
+use protocol::btree::CollectBTree;
+use std::collections::BTreeSet;
+
+/// The progress of a prepared transaction's markers.
+#[derive(Debug)]
+pub(super) struct PendingMarkers {
+    /// See [`Markers::round`].
+    round: u64,
+    /// Partitions whose marker is not known to be committed.
+    pub(super) unacknowledged: BTreeSet<TopicPartition>,
+    /// Those of them that have no marker in flight.
+    unsent: Vec<TopicPartition>,
+    backoff_ms: u64,
+    /// When the next retry is due, in monotonic milliseconds.
+    pub(super) retry_ms: Option<u64>,
+    has_warned: bool,
+}
+
+impl TxnCoordinator {
+    /// Starts to send the id's markers, if its durable state is a prepared one. `sends` is false only for a planted
+    /// bug.
+    pub(super) fn start_markers(&mut self, id: &TxnId, sends: bool) {
+        let Some(entry) = self.entries.get_mut(id) else { return };
+        let Some(prepared) = entry.durable.as_ref().filter(|it| it.state.is_prepared()) else { return };
+
+        // A new round makes the results of earlier markers stale.
+        self.last_token += 1;
+        let unsent: Vec<_> = prepared.partitions.iter().filter(|_| sends).cloned().collect();
+        let unacknowledged = unsent.iter().cloned().collect_set();
+        entry.pending_markers = Some(Box::new(PendingMarkers {
+            round: self.last_token,
+            unacknowledged,
+            unsent,
+            backoff_ms: 0,
+            retry_ms: None,
+            has_warned: false,
+        }));
+        self.send_markers_or_complete(id);
+    }
+
+    /// Sends the markers that are not in flight, or completes the transaction if all are committed.
+    pub(super) fn send_markers_or_complete(&mut self, id: &TxnId) {
+        // A record that follows the prepare record means that the transaction has already been completed in memory.
+        let Some(entry) = self.entries.get_mut(id).filter(|entry| !entry.is_writing()) else { return };
+        let (Some(prepared), Some(progress)) = (&entry.durable, &mut entry.pending_markers) else { return };
+        assert!(prepared.state.is_prepared(), "markers are sent only for a durable decision, not {:?}", prepared.state);
+        if progress.unacknowledged.is_empty() {
+            // No response waits for this record: if it is lost, the next coordinator only sends the markers again. So
+            // it is deferred, and the held requests proceed at once.
+            let complete = prepared.completed(self.now.wall_ms);
+            self.write_later(id, Some(complete));
+            return self.serve_held(id);
+        }
+        self.outputs.push_back(TxnOutput::WriteMarkers(Markers {
+            id: id.clone(),
+            round: progress.round,
+            state_partition: entry.partition,
+            producer_id: prepared.producer_id,
+            epoch: prepared.epoch,
+            is_commit: prepared.state == State::PrepareCommit,
+            decided_ms: prepared.updated_ms,
+            version: prepared.version,
+            partitions: std::mem::take(&mut progress.unsent),
+        }));
+    }
+
+    /// Handles one partition's result of a [`TxnOutput::WriteMarkers`], or the failure to get one.
+    pub(crate) fn handle_marker_result(
+        &mut self,
+        now: Now,
+        id: &TxnId,
+        round: u64,
+        topic_partition: &TopicPartition,
+        result: Result<(), ErrorCode>,
+    ) {
+        self.now = now;
+
+        // Ignore a result from an earlier round, or a duplicate.
+        let progress = self.entries.get_mut(id).and_then(|entry| entry.pending_markers.as_mut());
+        let Some(progress) =
+            progress.filter(|progress| progress.round == round && progress.unacknowledged.contains(topic_partition))
+        else {
+            return;
+        };
+
+        // A partition that has a later producer epoch already has this marker. Any other error is retried without
+        // limit, because the outcome is decided.
+        if matches!(result, Ok(()) | Err(ErrorCode::InvalidProducerEpoch))
+            || marks::planted!("coordinator: send each marker once")
+        {
+            progress.unacknowledged.remove(topic_partition);
+            if progress.unacknowledged.is_empty() {
+                self.send_markers_or_complete(id);
+            }
+        } else {
+            marks::reached!("coordinator: a marker was sent again");
+            if let Err(code) = result
+                && progress.backoff_ms == RETRY_MS_MAX
+                && !std::mem::replace(&mut progress.has_warned, true)
+            {
+                let TopicPartition { topic, partition } = topic_partition;
+                tracing::warn!(
+                    "the transaction of {id:?} cannot end until {topic}-{partition} accepts its marker: {code}"
+                );
+            }
+            progress.unsent.push(topic_partition.clone());
+            self.retry_later(id);
+        }
+    }
+
+    /// Schedules a retry with exponential backoff, after a marker or the completion record has failed.
+    pub(super) fn retry_later(&mut self, id: &TxnId) {
+        let progress = self.entries.get_mut(id).and_then(|entry| entry.pending_markers.as_mut());
+        if let Some(progress) = progress.filter(|progress| progress.retry_ms.is_none()) {
+            progress.backoff_ms = (progress.backoff_ms * 2).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
+            self.retry_timers.insert((*progress.retry_ms.insert(self.now.mono_ms + progress.backoff_ms), id.clone()));
+        }
+    }
+}

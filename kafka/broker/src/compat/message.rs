@@ -11,7 +11,7 @@ use crate::partition::ask::{AskPart, PartTicket, TellPart};
 use crate::serve::cluster::streams_topics::StreamsTopics;
 use crate::serve::shard_message::ShardMessage;
 use crate::store::Chunk;
-use crate::txn::query::{TxnQuery, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnResult};
 use std::sync::Arc;
 
 #[doc(hidden)]
@@ -27,7 +27,7 @@ pub struct GroupTell(GroupResult);
 #[doc(hidden)]
 #[deprecated(note = "only `Message` carries it")]
 #[derive(Clone, Debug)]
-pub struct TxnAsk(TxnQuery);
+pub struct TxnAsk(TxnOperation);
 
 #[doc(hidden)]
 #[deprecated(note = "only `Message` carries it")]
@@ -88,7 +88,9 @@ impl<C: Chunk> Message<C> {
             Message::GroupTell { ticket, tell: GroupTell(result) } => {
                 ShardMessage::GroupResult { reply_to: ticket.into(), result }
             }
-            Message::TxnAsk { ticket, ask: TxnAsk(query) } => ShardMessage::TxnQuery { reply_to: ticket.into(), query },
+            Message::TxnAsk { ticket, ask: TxnAsk(operation) } => {
+                ShardMessage::TxnOperation { reply_to: ticket.into(), operation }
+            }
             Message::TxnTell { ticket, tell: TxnTell(result) } => {
                 ShardMessage::TxnResult { reply_to: ticket.into(), result }
             }
@@ -129,8 +131,8 @@ impl<C: Chunk> From<ShardMessage<C>> for Message<C> {
             ShardMessage::GroupResult { reply_to: ticket, result } => {
                 Message::GroupTell { ticket: ticket.into(), tell: GroupTell(result) }
             }
-            ShardMessage::TxnQuery { reply_to: ticket, query } => {
-                Message::TxnAsk { ticket: ticket.into(), ask: TxnAsk(query) }
+            ShardMessage::TxnOperation { reply_to: ticket, operation } => {
+                Message::TxnAsk { ticket: ticket.into(), ask: TxnAsk(operation) }
             }
             ShardMessage::TxnResult { reply_to: ticket, result } => {
                 Message::TxnTell { ticket: ticket.into(), tell: TxnTell(result) }

@@ -40,7 +40,7 @@ use crate::share::message::ShareMessage;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::share_state::{Persister, StateResult};
 use crate::store::{LogId, Storage, StorageEvent};
-use crate::txn::query::TxnResult;
+use crate::txn::operation::TxnResult;
 use crate::txn::service::Transactions;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, VecDeque};
@@ -86,7 +86,7 @@ pub struct Broker<S: Storage> {
 
     pub(crate) coordinators: Coordinators,
     pub(super) group_queries: Queries<PendingGroupRequest, GroupResult>,
-    pub(super) txn_queries: Queries<TxnCaller<S::Chunk>, TxnResult>,
+    pub(super) txn_operations: Queries<TxnCaller<S::Chunk>, TxnResult>,
     pub(super) hanging_transactions: HangingTransactions,
     pub(super) producer_ids: ProducerIds,
 
@@ -157,7 +157,7 @@ impl<S: Storage> Broker<S> {
             persister: Persister::new(shard),
             share_state_requests: Queries::new(),
             share_offset_requests: FxHashMap::default(),
-            txn_queries: Queries::new(),
+            txn_operations: Queries::new(),
             hanging_transactions: HangingTransactions::default(),
             producer_ids: ProducerIds::default(),
             log_dirs: LogDirs::default(),
@@ -370,7 +370,7 @@ impl<S: Storage> Broker<S> {
         }
 
         if let Some((suspects, query)) = self.hanging_transactions.poll_query(self.now, &self.image) {
-            self.send_txn_queries(TxnCaller::Suspects(suspects), [query]);
+            self.send_txn_operations(TxnCaller::Suspects(suspects), [query]);
         }
 
         self.drive_share_state();

@@ -12,7 +12,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::Partitions;
 use crate::partition::request::{PartitionRequest, TxnMarkerParams};
 use crate::partition::transactions::OpenTransaction;
-use crate::txn::query::{Filter, TxnOutcome, TxnQuery, TxnResult};
+use crate::txn::operation::{Filter, TxnOperation, TxnOutcome, TxnResult};
 use crate::txn::state::{State, Transaction};
 use crate::{Broker, Now, PartitionKey, Storage};
 use protocol::ErrorCode;
@@ -46,14 +46,14 @@ impl HangingTransactions {
         (!self.suspects.is_empty()).then_some(self.due_ms)
     }
 
-    /// If a check is due, returns the suspects and the query to send to all coordinators.
-    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnQuery)> {
+    /// If a check is due, returns the suspects and the operation to send to all coordinators.
+    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnOperation)> {
         if self.next_deadline()? > now.mono_ms {
             return None;
         }
         let producer_ids = self.suspects.iter().map(|(_, producer_id, _)| *producer_id).collect();
         let filter = Filter { producer_ids, metadata_version: image.version(), ..Filter::default() };
-        Some((std::mem::take(&mut self.suspects), TxnQuery::List(Arc::new(filter))))
+        Some((std::mem::take(&mut self.suspects), TxnOperation::List(Arc::new(filter))))
     }
 
     /// Returns the suspects to abort.
@@ -69,7 +69,7 @@ impl HangingTransactions {
             return Vec::new();
         }
 
-        // Transactions may have ended while the query was in flight.
+        // Transactions may have ended while the operation was in flight.
         suspects.retain(|(key, producer_id, open)| partitions.open_transaction(key, *producer_id) == Some(*open));
         let is_certain = results.iter().all(Result::is_ok);
         if is_certain {

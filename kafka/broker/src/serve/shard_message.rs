@@ -20,7 +20,7 @@ use crate::metadata::MetadataImage;
 use crate::partition::request::{ReplyTo, RoutedRequest, RoutedResponse};
 use crate::request::Request;
 use crate::store::Chunk;
-use crate::txn::query::{TxnQuery, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnResult};
 use crate::{Broker, ShardId, Storage, api};
 use std::sync::Arc;
 
@@ -53,9 +53,9 @@ pub enum ShardMessage<C: Chunk> {
     GroupQuery { reply_to: ReplyTo, query: GroupQuery },
     /// The result of a `GroupQuery`.
     GroupResult { reply_to: ReplyTo, result: GroupResult },
-    /// A query for the receiver's transaction coordinator.
-    TxnQuery { reply_to: ReplyTo, query: TxnQuery },
-    /// The result of a `TxnQuery`.
+    /// An operation for the receiver's transaction coordinator.
+    TxnOperation { reply_to: ReplyTo, operation: TxnOperation },
+    /// The result of a `TxnOperation`.
     TxnResult { reply_to: ReplyTo, result: TxnResult },
     /// Operations for the receiver's share coordinator, or their results.
     ShareState(StateMessage),
@@ -139,14 +139,14 @@ impl<S: Storage> Broker<S> {
                     group_responses::respond_to_queries(self, &pending, results);
                 }
             }
-            ShardMessage::TxnQuery { reply_to, query } => {
-                if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, reply_to, query) {
+            ShardMessage::TxnOperation { reply_to, operation } => {
+                if let Err(code) = self.coordinators.transactions.submit(self.now, &self.image, reply_to, operation) {
                     self.send_txn_result(reply_to, Err(code));
                 }
             }
             ShardMessage::TxnResult { reply_to, result } => {
-                if let Some((caller, results)) = self.txn_queries.fill(reply_to, result) {
-                    self.complete_txn_queries(caller, &results);
+                if let Some((caller, results)) = self.txn_operations.fill(reply_to, result) {
+                    self.complete_txn_operations(caller, &results);
                 }
             }
             ShardMessage::ShareState(message) => self.handle_state_message(message),

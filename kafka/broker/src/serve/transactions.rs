@@ -1,6 +1,7 @@
 //! Connects the transaction coordinator to the rest of the broker.
 //!
-//! Client requests and partition leaders query the coordinator on the shard that owns the transactional id, and the
+//! Client requests and partition leaders send operations to the coordinator on the shard that owns the transactional
+//! id, and the
 //! results return to the requesting shard. The coordinator in turn appends to `__transaction_state`, and sends markers
 //! to partitions.
 
@@ -18,7 +19,7 @@ use crate::partition::request::{PartitionRequest, ReplyTo, TxnMarkerParams, TxnV
 use crate::request::Request;
 use crate::serve::shard_message::ShardMessage;
 use crate::txn::coordinator::{Markers, TxnOutput};
-use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnOutcome, TxnRequest, TxnResult};
 use crate::txn::remote;
 use crate::txn::service::{MarkersWithEpoch, Verifications};
 use crate::txn::state::EPOCH_BUMP_SINCE;
@@ -28,7 +29,7 @@ use protocol::{ApiKey, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The sender of a set of queries, which gets their results.
+/// The sender of a set of operations, which gets their results.
 #[derive(Debug)]
 pub(super) enum TxnCaller<C> {
     Client(Request<C>),
@@ -49,38 +50,40 @@ impl TxnVerification {
 }
 
 impl<S: Storage> Broker<S> {
-    /// Sends a client's authorized queries to their coordinators. The request's API handler responds once all results
+    /// Sends a client's authorized operations to their coordinators. The request's API handler responds once all results
     /// are in.
-    pub(crate) fn query_transactions(
+    pub(crate) fn submit_txn_operations(
         &mut self,
         request: &Request<S::Chunk>,
-        queries: impl IntoIterator<Item = TxnQuery>,
+        operations: impl IntoIterator<Item = TxnOperation>,
     ) {
-        self.send_txn_queries(TxnCaller::Client(request.clone()), queries);
+        self.send_txn_operations(TxnCaller::Client(request.clone()), operations);
     }
 
-    pub(super) fn send_txn_queries(
+    pub(super) fn send_txn_operations(
         &mut self,
         caller: TxnCaller<S::Chunk>,
-        queries: impl IntoIterator<Item = TxnQuery>,
+        operations: impl IntoIterator<Item = TxnOperation>,
     ) {
         let mut routed = Vec::new();
-        for query in queries {
-            match &query {
+        for operation in operations {
+            match &operation {
                 // If no shard owns the id, the coordinator here returns the right error.
-                TxnQuery::Request(id, _) | TxnQuery::Describe(id) => {
+                TxnOperation::Request(id, _) | TxnOperation::Describe(id) => {
                     let owner = Coordinated::Transactions.shard(&self.image, id, self.shard_count);
-                    routed.push((owner.unwrap_or(self.shard), query));
+                    routed.push((owner.unwrap_or(self.shard), operation));
                 }
-                TxnQuery::List(_) => routed.extend((0..self.shard_count).map(|shard| (ShardId(shard), query.clone()))),
+                TxnOperation::List(_) => {
+                    routed.extend((0..self.shard_count).map(|shard| (ShardId(shard), operation.clone())))
+                }
             }
         }
 
         if routed.is_empty() {
-            return self.complete_txn_queries(caller, &[]);
+            return self.complete_txn_operations(caller, &[]);
         }
-        let denial = |(_, query): &(ShardId, TxnQuery)| match (&caller, query) {
-            (TxnCaller::Client(request), TxnQuery::Request(id, _) | TxnQuery::Describe(id)) => {
+        let denial = |(_, operation): &(ShardId, TxnOperation)| match (&caller, operation) {
+            (TxnCaller::Client(request), TxnOperation::Request(id, _) | TxnOperation::Describe(id)) => {
                 let is_from_broker = request.header.key == ApiKey::AddPartitionsToTxn
                     && request.header.version >= k24_add_partitions_to_txn::INTER_BROKER_SINCE;
                 if is_from_broker {
@@ -95,12 +98,12 @@ impl<S: Storage> Broker<S> {
 
         let denials: Vec<Option<ErrorCode>> = routed.iter().map(denial).collect();
         let request_id = self.pending_requests.next_id();
-        self.txn_queries.open(request_id, caller, routed.len());
-        for (slot, (to, query)) in (0..).zip(routed) {
+        self.txn_operations.open(request_id, caller, routed.len());
+        for (slot, (to, operation)) in (0..).zip(routed) {
             let reply_to = ReplyTo { shard: self.shard, request_id, slot };
             match denials[slot as usize] {
                 Some(code) => self.send_txn_result(reply_to, Err(code)),
-                None => self.send(to, ShardMessage::TxnQuery { reply_to, query }),
+                None => self.send(to, ShardMessage::TxnOperation { reply_to, operation }),
             }
         }
     }
@@ -109,8 +112,8 @@ impl<S: Storage> Broker<S> {
         self.send(reply_to.shard, ShardMessage::TxnResult { reply_to, result });
     }
 
-    /// Passes the results to their caller. They are in the order of the queries.
-    pub(super) fn complete_txn_queries(&mut self, caller: TxnCaller<S::Chunk>, results: &[TxnResult]) {
+    /// Passes the results to their caller. They are in the order of the operations.
+    pub(super) fn complete_txn_operations(&mut self, caller: TxnCaller<S::Chunk>, results: &[TxnResult]) {
         let request = match caller {
             TxnCaller::Client(request) => request,
             TxnCaller::Suspects(suspects) => {
@@ -142,7 +145,7 @@ impl<S: Storage> Broker<S> {
             ApiKey::EndTxn => return k26_end_txn::respond(self, &request, &results[0]),
             ApiKey::DescribeTransactions => k65_describe_transactions::respond(self, &request, results),
             ApiKey::ListTransactions => k66_list_transactions::respond(self, &request, results),
-            other => unreachable!("{other:?} makes no transaction queries"),
+            other => unreachable!("{other:?} makes no transaction operations"),
         };
 
         if let Err(refusal) = served {
@@ -170,7 +173,7 @@ impl<S: Storage> Broker<S> {
         while let Some(output) = self.coordinators.transactions.coordinator.poll() {
             has_acted = true;
             match output {
-                TxnOutput::QueryResult(reply_to, result) => self.send_txn_result(reply_to, result),
+                TxnOutput::OperationResult(reply_to, result) => self.send_txn_result(reply_to, result),
                 TxnOutput::Append { partition, batch, token } => {
                     let append =
                         Append { partition, batch, txn_verification: None, then: AppendCallback::Transaction(token) };
@@ -242,7 +245,7 @@ impl<S: Storage> Broker<S> {
             } else {
                 TxnRequest::Verify { producer, partitions }
             };
-            self.send_txn_queries(TxnCaller::Partitions(verifications), [TxnQuery::Request(id, request)]);
+            self.send_txn_operations(TxnCaller::Partitions(verifications), [TxnOperation::Request(id, request)]);
         }
     }
 }

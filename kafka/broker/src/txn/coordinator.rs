@@ -10,7 +10,7 @@ use super::limits::{
     DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES, ID_BYTES_MAX, PARTITION_BYTES, PARTITION_COPY_BYTES, WRITE_WAIT_MS,
 };
 use super::markers::PendingMarkers;
-use super::query::{Filter, TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use super::operation::{Filter, TxnOperation, TxnOutcome, TxnRequest, TxnResult};
 use super::record;
 use super::settings::TxnSettings;
 use super::state::{State, Transaction, TxnId, assert_transition};
@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 /// An action that the shard performs for the coordinator.
 #[derive(Debug)]
 pub(crate) enum TxnOutput {
-    QueryResult(ReplyTo, TxnResult),
+    OperationResult(ReplyTo, TxnResult),
     /// Append to a partition of `__transaction_state`, then call [`TxnCoordinator::appended`].
     Append {
         partition: i32,
@@ -149,8 +149,8 @@ pub(super) struct PendingTxnRequest {
 /// The transaction coordinator of one shard.
 ///
 /// Load each partition that the shard leads with [`TxnCoordinator::begin_load`], `replay` and `finish_load`. Then, in
-/// each turn of the event loop, pass in queries, call [`TxnCoordinator::handle_timers`] if
-/// [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`]. Every query gets exactly one
+/// each turn of the event loop, pass in operations, call [`TxnCoordinator::handle_timers`] if
+/// [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`]. Every operation gets exactly one
 /// result.
 #[derive(Debug, Default)]
 pub(crate) struct TxnCoordinator {
@@ -268,7 +268,7 @@ impl TxnCoordinator {
         let unloaded = self.ids_where(|_, entry| entry.partition == partition);
         let unloaded = unloaded.iter().filter_map(|id| self.entries.remove(id));
         for (reply_to, _) in unloaded.flat_map(|entry| entry.writes).flat_map(|write| write.responses) {
-            self.outputs.push_back(TxnOutput::QueryResult(reply_to, Err(ErrorCode::NotCoordinator)));
+            self.outputs.push_back(TxnOutput::OperationResult(reply_to, Err(ErrorCode::NotCoordinator)));
         }
 
         // A request that waits for producer ids may have no entry, so held requests are found by their ids.
@@ -289,17 +289,17 @@ impl TxnCoordinator {
         load.check().map(|()| partition)
     }
 
-    /// Handles a query. Its result comes as [`TxnOutput::QueryResult`].
-    pub(crate) fn handle_query(&mut self, now: Now, reply_to: ReplyTo, query: TxnQuery) {
+    /// Handles an operation. Its result comes as [`TxnOutput::OperationResult`].
+    pub(crate) fn handle_operation(&mut self, now: Now, reply_to: ReplyTo, operation: TxnOperation) {
         self.now = now;
-        let response = match query {
-            TxnQuery::Request(id, _) | TxnQuery::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
+        let response = match operation {
+            TxnOperation::Request(id, _) | TxnOperation::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
                 Err(ErrorCode::InvalidRequest)
             }
-            TxnQuery::Request(id, request) => {
+            TxnOperation::Request(id, request) => {
                 return self.serve(&id, PendingTxnRequest { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
             }
-            TxnQuery::Describe(id) => self.partition_for(&id).and_then(|_| {
+            TxnOperation::Describe(id) => self.partition_for(&id).and_then(|_| {
                 let txn = self.entries.get(&id).and_then(|entry| match (&entry.durable, &entry.pending_markers) {
                     // As in Kafka, a prepared transaction lists only the partitions that still need a marker.
                     (Some(prepared), Some(pending_markers)) => {
@@ -309,9 +309,9 @@ impl TxnCoordinator {
                 });
                 txn.map(|txn| TxnOutcome::Transactions(vec![(id, txn)])).ok_or(ErrorCode::TransactionalIdNotFound)
             }),
-            TxnQuery::List(filter) => self.list(&filter),
+            TxnOperation::List(filter) => self.list(&filter),
         };
-        self.outputs.push_back(TxnOutput::QueryResult(reply_to, response));
+        self.outputs.push_back(TxnOutput::OperationResult(reply_to, response));
     }
 
     fn list(&self, filter: &Filter) -> TxnResult {
@@ -332,7 +332,7 @@ impl TxnCoordinator {
     /// that state is durable.
     fn serve(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         if let Err(code) = self.partition_for(id).and_then(|_| self.admit(id, &pending.request)) {
-            return self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, Err(code)));
+            return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, Err(code)));
         }
 
         // Fail fast while the id's oldest append has timed out: any response would have to wait behind it.
@@ -341,7 +341,7 @@ impl TxnCoordinator {
         if oldest.is_some_and(|token| !self.append_deadlines.contains_key(&token)) {
             return self
                 .outputs
-                .push_back(TxnOutput::QueryResult(pending.reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
+                .push_back(TxnOutput::OperationResult(pending.reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
         }
 
         // The next transaction must not begin until every partition has the previous one's marker.
@@ -384,7 +384,7 @@ impl TxnCoordinator {
                     let consequence = "a transaction waits to add partitions";
                     self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, consequence);
                     let refusal = Err(ErrorCode::CoordinatorNotAvailable);
-                    return self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, refusal));
+                    return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, refusal));
                 }
                 self.write(id, Some(next));
                 Ok(outcome)
@@ -410,7 +410,7 @@ impl TxnCoordinator {
                 }
                 write.responses.push((pending.reply_to, response))
             }
-            _ => self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, response)),
+            _ => self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, response)),
         }
     }
 
@@ -420,7 +420,7 @@ impl TxnCoordinator {
         if held.len() >= HELD_MAX {
             return self
                 .outputs
-                .push_back(TxnOutput::QueryResult(pending.reply_to, Err(ErrorCode::ConcurrentTransactions)));
+                .push_back(TxnOutput::OperationResult(pending.reply_to, Err(ErrorCode::ConcurrentTransactions)));
         }
         self.hold_timers.insert((pending.until_ms, id.clone()));
         held.push_back(pending);
@@ -435,7 +435,7 @@ impl TxnCoordinator {
 
     fn fail_held(&mut self, id: &TxnId, code: ErrorCode) {
         let held = self.take_held(id);
-        self.outputs.extend(held.into_iter().map(|pending| TxnOutput::QueryResult(pending.reply_to, Err(code))));
+        self.outputs.extend(held.into_iter().map(|pending| TxnOutput::OperationResult(pending.reply_to, Err(code))));
     }
 
     fn take_held(&mut self, id: &TxnId) -> VecDeque<PendingTxnRequest> {
@@ -543,7 +543,7 @@ impl TxnCoordinator {
             for (reply_to, _) in
                 entry.into_iter().flat_map(|entry| &mut entry.writes).flat_map(|write| write.responses.drain(..))
             {
-                self.outputs.push_back(TxnOutput::QueryResult(reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
+                self.outputs.push_back(TxnOutput::OperationResult(reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
             }
         }
     }
@@ -563,7 +563,9 @@ impl TxnCoordinator {
         // If this is a prepare record, EndTxn gets its response here, before any marker is sent.
         let result = result.map_err(|code| append_error(code, ErrorCode::CoordinatorNotAvailable));
         self.outputs.extend(
-            responses.into_iter().map(|(reply_to, response)| TxnOutput::QueryResult(reply_to, result.and(response))),
+            responses
+                .into_iter()
+                .map(|(reply_to, response)| TxnOutput::OperationResult(reply_to, result.and(response))),
         );
         if result.is_ok() {
             (entry.durable, entry.pending_markers) = (state, None);
@@ -614,12 +616,12 @@ mod tests {
             let (mut it, now) = (loaded(), Now::default());
             it.settings.may_be_zombie = true;
             let end = TxnRequest::End { producer: (7, 0), is_commit: true, version: 2 };
-            it.handle_query(now, REPLY_TO, TxnQuery::Request("id".into(), end));
+            it.handle_operation(now, REPLY_TO, TxnOperation::Request("id".into(), end));
             let Some(TxnOutput::Append { token, .. }) = it.poll() else { panic!("it responded without writing") };
             assert!(it.poll().is_none());
             it.appended(now, token, appended);
             assert!(
-                matches!(it.poll(), Some(TxnOutput::QueryResult(_, Err(code))) if code == expected),
+                matches!(it.poll(), Some(TxnOutput::OperationResult(_, Err(code))) if code == expected),
                 "{appended:?}"
             );
         }
@@ -630,12 +632,12 @@ mod tests {
         let (mut it, now) = (loaded(), Now::default());
         let init = |it: &mut TxnCoordinator, id: &str| {
             it.producer_ids = Block::starting(0);
-            let request = TxnQuery::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
-            it.handle_query(now, REPLY_TO, request);
+            let request = TxnOperation::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
+            it.handle_operation(now, REPLY_TO, request);
             loop {
                 match it.poll() {
                     Some(TxnOutput::Append { token, .. }) => it.appended(now, token, Ok(())),
-                    Some(TxnOutput::QueryResult(_, response)) => return response.err(),
+                    Some(TxnOutput::OperationResult(_, response)) => return response.err(),
                     other => panic!("{other:?}"),
                 }
             }
@@ -667,7 +669,7 @@ mod tests {
                         it.handle_marker_result(now, &id, markers.round, &topic_partition, Ok(()))
                     }
                     TxnOutput::RequestProducerIds => _ = it.handle_producer_id_block(now, Some(Block::starting(0))),
-                    TxnOutput::QueryResult(_, response) => assert!(response.is_ok(), "{response:?}"),
+                    TxnOutput::OperationResult(_, response) => assert!(response.is_ok(), "{response:?}"),
                 }
             }
             records
@@ -676,7 +678,7 @@ mod tests {
             |epoch| TxnRequest::Add { producer: (0, epoch), partitions: vec![topic_partition.clone()], version: 2 };
         let end = |epoch| TxnRequest::End { producer: (0, epoch), is_commit: true, version: 2 };
         for request in [TxnRequest::Init { timeout_ms: 1_000, current: None }, add(0), end(0), add(1), end(1)] {
-            it.handle_query(now, REPLY_TO, TxnQuery::Request(id.clone(), request));
+            it.handle_operation(now, REPLY_TO, TxnOperation::Request(id.clone(), request));
             assert_eq!(drain_outputs(&mut it, now), 1);
         }
         let later = Now { mono_ms: DEFER_MS, ..now };

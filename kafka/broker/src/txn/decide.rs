@@ -3,7 +3,7 @@
 //! None is called while a transaction is prepared. Kafka returns CONCURRENT_TRANSACTIONS then, but here the request
 //! waits.
 
-use super::query::{TxnOutcome, TxnRequest, TxnResult};
+use super::operation::{TxnOutcome, TxnRequest, TxnResult};
 use super::settings::TxnSettings;
 use super::state::{EPOCH_BUMP_SINCE, NO_PRODUCER, State, Transaction};
 use crate::controller::producer_ids::Block;

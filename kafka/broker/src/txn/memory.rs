@@ -2,7 +2,7 @@
 
 use super::coordinator::TxnCoordinator;
 use super::limits::{ID_BYTES, PARTITION_BYTES, PARTITION_MEMORY_DIVISOR};
-use super::query::TxnRequest;
+use super::operation::TxnRequest;
 use crate::memory::MemoryLimit;
 use protocol::ErrorCode;
 

@@ -3,7 +3,7 @@
 //!
 //! A commit takes these steps:
 //!
-//! 1. EndTxn arrives as a [`query`], which [`service`] passes to the [`coordinator`].
+//! 1. EndTxn arrives as an [`operation`], which [`service`] passes to the [`coordinator`].
 //! 2. [`decide`] validates it against the transactional id's [`state`], and returns the next state, `PrepareCommit`.
 //! 3. The coordinator appends that as a [`record`], and responds once it is durable. The transaction is now committed.
 //! 4. [`markers`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
@@ -19,7 +19,7 @@ mod decide;
 pub(crate) mod limits;
 mod markers;
 mod memory;
-pub(crate) mod query;
+pub(crate) mod operation;
 pub(crate) mod record;
 pub(crate) mod remote;
 pub(crate) mod service;

@@ -3,7 +3,7 @@
 
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::TAKEOVER_GRACE_MS;
-use super::query::{TxnQuery, TxnRequest};
+use super::operation::{TxnOperation, TxnRequest};
 use super::settings::TxnSettings;
 use crate::BrokerSettings;
 use crate::coordinator::Coordinator;
@@ -56,29 +56,29 @@ impl Transactions {
     }
 
     /// Passes a request on to the coordinator. Fails at once if this shard's metadata is too old for it.
-    pub(crate) fn query(
+    pub(crate) fn submit(
         &mut self,
         now: Now,
         image: &MetadataImage,
         reply_to: ReplyTo,
-        query: TxnQuery,
+        operation: TxnOperation,
     ) -> Result<(), ErrorCode> {
         let is_unknown = |topic_partition: &TopicPartition| {
             image.topic(&topic_partition.topic).and_then(|topic| topic.partition(topic_partition.partition)).is_none()
         };
-        let is_behind = match &query {
-            TxnQuery::Request(id, TxnRequest::Add { .. }) if self.is_in_takeover_grace(now, image, id) => true,
+        let is_behind = match &operation {
+            TxnOperation::Request(id, TxnRequest::Add { .. }) if self.is_in_takeover_grace(now, image, id) => true,
             // A partition that is missing from the metadata would be treated as deleted, and get no marker.
-            TxnQuery::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
+            TxnOperation::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
                 partitions.iter().any(is_unknown)
             }
-            TxnQuery::List(filter) => image.version() < filter.metadata_version,
+            TxnOperation::List(filter) => image.version() < filter.metadata_version,
             _ => false,
         };
         if is_behind {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
-        self.coordinator.handle_query(now, reply_to, query);
+        self.coordinator.handle_operation(now, reply_to, operation);
         Ok(())
     }
 

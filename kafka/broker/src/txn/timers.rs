@@ -39,7 +39,7 @@ impl TxnCoordinator {
                     let is_known = self.entries.contains_key(&id);
                     let code =
                         if is_known { ErrorCode::ConcurrentTransactions } else { ErrorCode::CoordinatorLoadInProgress };
-                    self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, Err(code)));
+                    self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, Err(code)));
                 }
                 if held.is_empty() {
                     self.held.remove(&id);

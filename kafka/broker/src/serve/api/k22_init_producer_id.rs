@@ -12,7 +12,7 @@
 
 use super::k24_add_partitions_to_txn::downgrade_fenced;
 use crate::request::{Disconnect, Header, Request};
-use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnOutcome, TxnRequest, TxnResult};
 use crate::{Broker, Origin, Storage};
 use protocol::ErrorCode;
 use protocol::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -45,7 +45,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     } else if let Some(id) = &body.transactional_id {
         let current = (body.producer_id != NONE).then_some((body.producer_id, body.producer_epoch));
         let init = TxnRequest::Init { timeout_ms: body.transaction_timeout_ms, current };
-        broker.query_transactions(request, [TxnQuery::Request((&**id).into(), init)]);
+        broker.submit_txn_operations(request, [TxnOperation::Request((&**id).into(), init)]);
     } else if broker.is_ready() {
         broker.assign_producer_id(origin, request.header.clone());
     } else {

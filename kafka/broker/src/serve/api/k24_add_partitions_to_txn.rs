@@ -9,7 +9,7 @@
 
 use crate::group::offsets::TopicPartition;
 use crate::request::{Disconnect, Request};
-use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnOutcome, TxnRequest, TxnResult};
 pub(crate) use crate::txn::remote::INTER_BROKER_SINCE;
 use crate::txn::state::EPOCH_BUMP_SINCE;
 use crate::{Broker, Storage};
@@ -32,16 +32,16 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
             return Ok(());
         }
-        let queries = body.transactions.iter().map(|it| {
+        let operations = body.transactions.iter().map(|it| {
             let (producer, partitions) = ((it.producer_id, it.producer_epoch), partitions_of(&it.topics));
             let requested = if it.verify_only {
                 TxnRequest::Verify { producer, partitions }
             } else {
                 TxnRequest::Add { producer, partitions, version: EPOCH_BUMP_SINCE }
             };
-            TxnQuery::Request(Arc::from(&*it.transactional_id), requested)
+            TxnOperation::Request(Arc::from(&*it.transactional_id), requested)
         });
-        broker.query_transactions(request, queries);
+        broker.submit_txn_operations(request, operations);
         return Ok(());
     }
 
@@ -63,7 +63,10 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     if partitions.iter().all(|at| error_of(&at.topic, at.partition).is_none()) {
         let producer = (body.v3_and_below_producer_id, body.v3_and_below_producer_epoch);
         let add = TxnRequest::Add { producer, partitions, version: 0 };
-        broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.v3_and_below_transactional_id), add)]);
+        broker.submit_txn_operations(
+            request,
+            [TxnOperation::Request(Arc::from(&*body.v3_and_below_transactional_id), add)],
+        );
         return Ok(());
     }
 

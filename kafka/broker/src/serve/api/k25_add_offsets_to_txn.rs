@@ -11,7 +11,7 @@ use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::group::offsets::TopicPartition;
 use crate::metadata::{Coordinated, OFFSETS_TOPIC};
 use crate::request::{Disconnect, Request};
-use crate::txn::query::{TxnQuery, TxnRequest, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnRequest, TxnResult};
 use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
@@ -48,7 +48,7 @@ pub(crate) fn add<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk
     };
     let partitions = vec![TopicPartition { topic: OFFSETS_TOPIC.into(), partition: home.partition_id }];
     let add = TxnRequest::Add { producer: (body.producer_id, body.producer_epoch), partitions, version: 0 };
-    broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.transactional_id), add)]);
+    broker.submit_txn_operations(request, [TxnOperation::Request(Arc::from(&*body.transactional_id), add)]);
     Ok(())
 }
 

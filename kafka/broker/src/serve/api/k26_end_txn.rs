@@ -8,7 +8,7 @@
 
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::request::{Disconnect, Request};
-use crate::txn::query::{TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnOutcome, TxnRequest, TxnResult};
 use crate::txn::state::EPOCH_BUMP_SINCE;
 use crate::{Broker, Storage};
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
@@ -22,7 +22,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     let body = request.body(EndTxnRequest::decode)?;
     let version = if request.header.version >= TRANSACTION_V2_SINCE { EPOCH_BUMP_SINCE } else { 0 };
     let end = TxnRequest::End { producer: (body.producer_id, body.producer_epoch), is_commit: body.committed, version };
-    broker.query_transactions(request, [TxnQuery::Request(Arc::from(&*body.transactional_id), end)]);
+    broker.submit_txn_operations(request, [TxnOperation::Request(Arc::from(&*body.transactional_id), end)]);
     Ok(())
 }
 

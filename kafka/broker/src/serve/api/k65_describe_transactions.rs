@@ -8,7 +8,7 @@
 use crate::group::offsets::by_topic;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
-use crate::txn::query::{TxnOutcome, TxnQuery, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnOutcome, TxnResult};
 use crate::{Broker, Storage};
 use protocol::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 /// Queries the transaction coordinators.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    broker.query_transactions(request, ids(request)?.iter().map(|id| TxnQuery::Describe(Arc::from(&**id))));
+    broker.submit_txn_operations(request, ids(request)?.iter().map(|id| TxnOperation::Describe(Arc::from(&**id))));
     Ok(())
 }
 

@@ -8,7 +8,7 @@
 
 use crate::group::consumer::pattern::Pattern;
 use crate::request::{Disconnect, Request};
-use crate::txn::query::{Filter, TxnOutcome, TxnQuery, TxnResult};
+use crate::txn::operation::{Filter, TxnOperation, TxnOutcome, TxnResult};
 use crate::txn::state::State;
 use crate::{Broker, Storage};
 use protocol::ErrorCode;
@@ -33,7 +33,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         metadata_version: 0,
     };
 
-    broker.query_transactions(request, [TxnQuery::List(Arc::new(filter))]);
+    broker.submit_txn_operations(request, [TxnOperation::List(Arc::new(filter))]);
     Ok(())
 }
 

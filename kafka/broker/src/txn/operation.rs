@@ -1,4 +1,4 @@
-//! The queries for a transaction coordinator, and their results.
+//! The operations for a transaction coordinator, and their results.
 
 use super::state::{State, Transaction, TxnId};
 use crate::group::consumer::pattern::Pattern;
@@ -7,9 +7,9 @@ use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A query for one shard's coordinator.
+/// An operation for one shard's coordinator.
 #[derive(Clone, Debug)]
-pub(crate) enum TxnQuery {
+pub(crate) enum TxnOperation {
     /// A request from the id's producer, or from a partition's leader on its behalf.
     Request(TxnId, TxnRequest),
     Describe(TxnId),
@@ -44,14 +44,14 @@ pub(crate) struct Filter {
     /// Matches transactions that began more than this many milliseconds ago.
     pub(crate) duration_ms: Option<i64>,
     pub(crate) pattern: Option<Pattern>,
-    /// A shard with older metadata than this fails the query, because it may not know all its partitions yet.
+    /// A shard with older metadata than this fails the operation, because it may not know all its partitions yet.
     pub(crate) metadata_version: i64,
 }
 
-/// The result of a [`TxnQuery`].
+/// The result of a [`TxnOperation`].
 pub(crate) type TxnResult = Result<TxnOutcome, ErrorCode>;
 
-/// The result of a successful query.
+/// The result of a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TxnOutcome {
     /// The producer id and epoch to use from now on.

@@ -2,7 +2,7 @@
 //!
 //! A coordinator keeps its state in an internal topic, and serves the keys of the partitions that its shard leads. The shard finds
 //! the owner of a key, loads and unloads partitions, appends records and keeps time, in the same way for every
-//! [kind](crate::metadata::Coordinated). Requests and responses are each coordinator's own.
+//! [kind](crate::metadata::CoordinatorType). Requests and responses are each coordinator's own.
 
 use crate::io::Now;
 use crate::metadata::MetadataImage;

@@ -12,7 +12,7 @@ use crate::plan::{Plan, pick};
 use crate::run::Summary;
 use broker::PartitionKey;
 use broker::internal::SnapshotCipher;
-use broker::metadata::Coordinated;
+use broker::metadata::CoordinatorType;
 use broker::metadata::MetadataImage;
 use broker::partition::ReplicaState;
 use engine::io::sim::{SimLink, SimWorld};
@@ -153,7 +153,7 @@ impl Scene {
     /// Whether the node is the group's current coordinator. As in Kafka, a deposed coordinator responds from stale
     /// state until it learns of its successor.
     pub(crate) fn coordinates(&self, id: i32, group: &str) -> bool {
-        Coordinated::Groups.home(&self.image(), group).is_some_and(|state| {
+        CoordinatorType::Groups.partition_for(&self.image(), group).is_some_and(|state| {
             let is_current = || self.replica(id, key_of(state)).is_some_and(|it| it.leader_epoch == state.leader_epoch);
             state.leader == id && (self.plan.is_single() || is_current())
         })

@@ -1,7 +1,7 @@
 //! Released methods and constants of the metadata and the controller.
 
 use crate::controller::Controller;
-use crate::metadata::{Coordinated, MetadataImage};
+use crate::metadata::{CoordinatorType, MetadataImage, PartitionImage};
 
 impl Controller {
     /// Publishes the image, and registers the broker of a single node.
@@ -12,11 +12,18 @@ impl Controller {
     }
 }
 
-impl Coordinated {
+impl CoordinatorType {
     /// The kinds that clients talk to.
     #[doc(hidden)]
     #[deprecated(note = "use `KINDS`")]
-    pub const ALL: [Coordinated; 2] = [Coordinated::Groups, Coordinated::Transactions];
+    pub const ALL: [CoordinatorType; 2] = [CoordinatorType::Groups, CoordinatorType::Transactions];
+
+    /// An alias of [`Self::partition_for`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `partition_for`")]
+    pub fn home<'a>(self, image: &'a MetadataImage, name: &str) -> Option<&'a PartitionImage> {
+        self.partition_for(image, name)
+    }
 }
 
 impl MetadataImage {

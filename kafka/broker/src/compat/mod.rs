@@ -204,6 +204,10 @@ pub(crate) mod in_limits {
     pub const SNAPSHOT_SHARE: u64 = crate::limits::SNAPSHOT_INTERVAL_FACTOR;
 }
 
+pub(crate) mod in_metadata {
+    pub use crate::metadata::CoordinatorType as Coordinated;
+}
+
 pub(crate) mod in_request {
     pub use crate::request::Disconnect as Refusal;
 }

@@ -12,7 +12,7 @@ use super::settings::GroupSettings;
 use crate::connections::heartbeat_wait::Ending;
 use crate::coordinator::{Append, Coordinator};
 use crate::io::{ConnId, Now, Origin, ShardId};
-use crate::metadata::{Coordinated, MetadataImage, OFFSETS_TOPIC};
+use crate::metadata::{CoordinatorType, MetadataImage, OFFSETS_TOPIC};
 use crate::partition::produce::internal::AppendCallback;
 use crate::partition::request::ReplyTo;
 use crate::request::{Header, Request};
@@ -234,7 +234,7 @@ impl Groups {
 
 impl Coordinator for Groups {
     fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
-        let count = Coordinated::Groups.partition_count(new);
+        let count = CoordinatorType::Groups.partition_count(new);
         self.coordinator.set_image(Arc::clone(new));
         self.coordinator.set_partition_count(count);
         let gone: BTreeSet<Arc<str>> = old

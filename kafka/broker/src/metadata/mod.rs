@@ -9,7 +9,7 @@ pub(crate) mod backup;
 pub(crate) mod backup_settings;
 pub mod batches;
 pub(crate) mod clock;
-mod coordinated;
+mod coordinator_type;
 pub mod ensemble;
 pub mod features;
 pub mod first_segment;
@@ -29,7 +29,9 @@ pub(crate) mod schemas;
 pub(crate) mod shadow;
 pub mod snapshot;
 
-pub use coordinated::Coordinated;
+#[doc(hidden)]
+pub use crate::compat::in_metadata::*;
+pub use coordinator_type::CoordinatorType;
 pub use image::{
     ApplyError, Change, INTERNAL_TOPICS, MetadataImage, OFFSETS_TOPIC, PartitionChange, PartitionImage,
     SHARE_STATE_TOPIC, ShardMap, TRANSACTIONS_TOPIC, TopicId, TopicImage, cluster_id, diff, random_uuid, shard_of,

@@ -8,7 +8,7 @@ use super::replicas::Change;
 use super::{PartitionKey, PartitionOutput, Partitions};
 use crate::io::{Now, Offset};
 use crate::limits::{REPLAY_RETRIES_MAX, REPLAY_RETRY_MS, REPLAY_STEP_BYTES};
-use crate::metadata::Coordinated;
+use crate::metadata::CoordinatorType;
 use crate::store::{Chunk, LogId, ReadFault, ReadRange, Storage, StoreRead};
 use protocol::batch::iter_batches;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub enum ReplayOf {
     /// Unused: the quorum replays the metadata log.
     Controller,
     /// A coordinator, and the partition of its topic.
-    Coordinator(Coordinated, i32),
+    Coordinator(CoordinatorType, i32),
 }
 
 /// The running replays of one shard.

@@ -11,7 +11,7 @@ use crate::controller::Controller;
 use crate::controller::plan::Plan;
 use crate::io::{LeaderEpoch, Now};
 use crate::metadata::region::{RegionRole, TROUBLE};
-use crate::metadata::{Coordinated, MetadataImage};
+use crate::metadata::{CoordinatorType, MetadataImage};
 use crate::replication::session::by_topic;
 use protocol::messages::describe_producers::TopicRequest;
 use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -69,7 +69,7 @@ impl<P> Context<'_, P> {
 
     /// −1 if there is none.
     pub(super) fn group_coordinator(&self, group: &str) -> i32 {
-        Coordinated::Groups.home(self.image, group).map_or(-1, |home| home.leader)
+        CoordinatorType::Groups.partition_for(self.image, group).map_or(-1, |state_partition| state_partition.leader)
     }
 
     pub(super) fn commit_call(&self, group: &str, offsets: BTreeMap<PartitionKey, Committed>) -> Call {

@@ -12,7 +12,7 @@ use crate::group::query::GroupResult;
 use crate::group::service::Groups;
 use crate::io::{ConnId, Now, Origin, PartitionKey, ShardId};
 use crate::memory::MemoryLimit;
-use crate::metadata::{Coordinated, MetadataImage};
+use crate::metadata::{CoordinatorType, MetadataImage};
 use crate::partition::Partitions;
 use crate::partition::producers::memory::ProducerMemory;
 use crate::partition::request::RoutedResponse;
@@ -364,7 +364,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.expire_producers(self.now, || self.image.layers().broker_parsed("producer.id.expiration.ms"));
 
         self.handle_share_timers();
-        for &kind in Coordinated::KINDS {
+        for &kind in CoordinatorType::KINDS {
             self.coordinators.of(kind).handle_timers(self.now);
             self.drain_coordinator(kind);
         }

@@ -3,7 +3,7 @@
 
 use crate::coordinator::{Append, Coordinator};
 use crate::group::service::Groups;
-use crate::metadata::{Coordinated, MetadataImage};
+use crate::metadata::{CoordinatorType, MetadataImage};
 use crate::partition::replay::ReplayOf;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::txn::service::Transactions;
@@ -19,11 +19,11 @@ pub(crate) struct Coordinators {
 }
 
 impl Coordinators {
-    pub(super) fn of(&mut self, kind: Coordinated) -> &mut dyn Coordinator {
+    pub(super) fn of(&mut self, kind: CoordinatorType) -> &mut dyn Coordinator {
         match kind {
-            Coordinated::Groups => &mut self.groups,
-            Coordinated::Transactions => &mut self.transactions,
-            Coordinated::ShareState => &mut self.share_state,
+            CoordinatorType::Groups => &mut self.groups,
+            CoordinatorType::Transactions => &mut self.transactions,
+            CoordinatorType::ShareState => &mut self.share_state,
         }
     }
 
@@ -36,7 +36,7 @@ impl Coordinators {
 impl<S: Storage> Broker<S> {
     /// Passes a new metadata image to the coordinators, before the shard opens and closes partitions for it.
     pub(super) fn apply_image_to_coordinators(&mut self, old: &MetadataImage) {
-        for &kind in Coordinated::KINDS {
+        for &kind in CoordinatorType::KINDS {
             self.coordinators.of(kind).apply_image(self.now, old, &self.image);
             self.drain_coordinator(kind);
         }
@@ -44,7 +44,7 @@ impl<S: Storage> Broker<S> {
 
     /// Called when this broker has gained or lost the leadership of a partition of `topic`.
     pub(super) fn load_or_unload_coordinator(&mut self, topic: &str, key: PartitionKey) {
-        let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic) else { return };
+        let Some(kind) = CoordinatorType::KINDS.iter().copied().find(|kind| kind.topic() == topic) else { return };
         if self.partitions.leads(&key) {
             self.coordinators.of(kind).begin_load(key.index);
             let from = if marks::planted!("leader: coordinate without reading the commits") { i64::MAX } else { 0 };
@@ -58,25 +58,25 @@ impl<S: Storage> Broker<S> {
     /// Appends a coordinator's records to its internal topic.
     pub(super) fn append_for(
         &mut self,
-        kind: Coordinated,
+        kind: CoordinatorType,
         Append { partition, batch, txn_verification, then }: Append,
     ) {
         let key = self.image.partition_key(kind.topic(), partition);
         self.partitions.append_internal(self.now, key, batch, txn_verification, then);
     }
 
-    pub(super) fn coordinator_appended(&mut self, kind: Coordinated, token: u64, result: Result<(), ErrorCode>) {
+    pub(super) fn coordinator_appended(&mut self, kind: CoordinatorType, token: u64, result: Result<(), ErrorCode>) {
         self.coordinators.of(kind).appended(self.now, token, result);
         self.drain_coordinator(kind);
     }
 
     /// Performs a coordinator's outputs.
-    pub(super) fn drain_coordinator(&mut self, kind: Coordinated) {
+    pub(super) fn drain_coordinator(&mut self, kind: CoordinatorType) {
         match kind {
-            Coordinated::Groups => self.drain_groups(),
+            CoordinatorType::Groups => self.drain_groups(),
             // `drive_transactions` does it once the input is handled, so that writes are batched.
-            Coordinated::Transactions => {}
-            Coordinated::ShareState => self.drain_share_coordinator(),
+            CoordinatorType::Transactions => {}
+            CoordinatorType::ShareState => self.drain_share_coordinator(),
         }
     }
 }

@@ -8,7 +8,7 @@ use super::admin_log::Requester;
 use super::api::private_resources::respond_private;
 use crate::controller::plan::Rejection;
 use crate::io::{PartitionKey, ShardId};
-use crate::metadata::Coordinated;
+use crate::metadata::CoordinatorType;
 use crate::request::Request;
 use crate::{Broker, Storage};
 use protocol::ErrorCode;
@@ -109,7 +109,7 @@ impl<S: Storage> Broker<S> {
 
     /// A coordinator that failed to load this partition tries again, once the corrupt batches are repaired or skipped.
     pub(super) fn reload_coordinator(&mut self, topic: &str, key: PartitionKey) {
-        if let Some(kind) = Coordinated::KINDS.iter().copied().find(|kind| kind.topic() == topic)
+        if let Some(kind) = CoordinatorType::KINDS.iter().copied().find(|kind| kind.topic() == topic)
             && self.partitions.needs_reload(key)
         {
             self.coordinators.of(kind).unload(self.now, key.index);

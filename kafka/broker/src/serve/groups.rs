@@ -4,7 +4,7 @@ use crate::Broker;
 use crate::connections::heartbeat_wait::{Ending, HeartbeatWait, OpenHeartbeat};
 use crate::group::service::GroupEvent;
 use crate::io::{ConnId, ShardId};
-use crate::metadata::{Coordinated, restore};
+use crate::metadata::{CoordinatorType, restore};
 use crate::request::{Disconnect, Request};
 use crate::serve::shard_message::ShardMessage;
 use crate::share_state::Caller;
@@ -79,7 +79,7 @@ impl<S: Storage> Broker<S> {
 
     /// The shard that owns a group. If none does, it is this shard, whose coordinator returns the right error.
     pub(crate) fn group_owner(&self, group: &str) -> ShardId {
-        Coordinated::Groups.shard(&self.image, group, self.shard_count).unwrap_or(self.shard)
+        CoordinatorType::Groups.shard(&self.image, group, self.shard_count).unwrap_or(self.shard)
     }
 
     /// Records that the response to this heartbeat may be delayed, so that the connection's next request can end the
@@ -108,7 +108,7 @@ impl<S: Storage> Broker<S> {
     pub(crate) fn drain_groups(&mut self) {
         while let Some(event) = self.coordinators.groups.poll_event(self.now, &self.image) {
             match event {
-                GroupEvent::Append(append) => self.append_for(Coordinated::Groups, append),
+                GroupEvent::Append(append) => self.append_for(CoordinatorType::Groups, append),
                 GroupEvent::Persist(token, key, operation) => {
                     self.persister.submit(self.now, Caller::Group(token), key, operation)
                 }

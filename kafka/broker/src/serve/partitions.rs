@@ -2,7 +2,7 @@
 //! their results to the requests and coordinators that wait for them.
 
 use crate::api::k00_produce;
-use crate::metadata::Coordinated;
+use crate::metadata::CoordinatorType;
 use crate::partition::PartitionOutput;
 use crate::partition::lifecycle::RecoveredLog;
 use crate::partition::produce::internal::AppendCallback;
@@ -125,15 +125,17 @@ impl<S: Storage> Broker<S> {
     pub(super) fn deliver_append_results(&mut self) {
         while let Some((callback, result)) = self.partitions.poll_internal_append() {
             match callback {
-                AppendCallback::Group(token) => self.coordinator_appended(Coordinated::Groups, token, result),
+                AppendCallback::Group(token) => self.coordinator_appended(CoordinatorType::Groups, token, result),
                 AppendCallback::Marker { partition, producer_id, is_commit } if result.is_ok() => {
                     self.coordinators.groups.coordinator.end_transaction(partition, producer_id, is_commit)
                 }
                 AppendCallback::Marker { .. } => {}
                 AppendCallback::Transaction(token) => {
-                    self.coordinator_appended(Coordinated::Transactions, token, result)
+                    self.coordinator_appended(CoordinatorType::Transactions, token, result)
                 }
-                AppendCallback::ShareState(token) => self.coordinator_appended(Coordinated::ShareState, token, result),
+                AppendCallback::ShareState(token) => {
+                    self.coordinator_appended(CoordinatorType::ShareState, token, result)
+                }
                 AppendCallback::Controller(_) => {}
             }
         }

@@ -3,7 +3,7 @@
 use super::cluster::context;
 use crate::api::{k83_share_group_state, k90_describe_share_group_offsets};
 use crate::coordinator::Coordinator;
-use crate::metadata::{Coordinated, SHARE_STATE_TOPIC};
+use crate::metadata::{CoordinatorType, SHARE_STATE_TOPIC};
 use crate::serve::shard_message::ShardMessage;
 use crate::share_state::coordinator::Output;
 use crate::share_state::persister::Job;
@@ -48,7 +48,7 @@ impl<S: Storage> Broker<S> {
         loop {
             let high_watermark = |index| self.partitions.high_watermark(&key(index));
             match self.coordinators.share_state.poll(self.now, &high_watermark) {
-                Some(Output::Append(append)) => self.append_for(Coordinated::ShareState, append),
+                Some(Output::Append(append)) => self.append_for(CoordinatorType::ShareState, append),
                 Some(Output::Prune { partition, offset }) => self.partitions.advance_log_start(key(partition), offset),
                 None => return,
             }

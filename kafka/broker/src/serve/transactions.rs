@@ -13,7 +13,7 @@ use crate::api::{
 };
 use crate::config::value::boolean;
 use crate::coordinator::Append;
-use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC};
+use crate::metadata::{CoordinatorType, MetadataImage, TRANSACTIONS_TOPIC};
 use crate::partition::produce::internal::AppendCallback;
 use crate::partition::request::{PartitionRequest, ReplyTo, TxnMarkerParams, TxnVerification};
 use crate::request::Request;
@@ -70,7 +70,7 @@ impl<S: Storage> Broker<S> {
             match &operation {
                 // If no shard owns the id, the coordinator here returns the right error.
                 TxnOperation::Request(id, _) | TxnOperation::Describe(id) => {
-                    let owner = Coordinated::Transactions.shard(&self.image, id, self.shard_count);
+                    let owner = CoordinatorType::Transactions.shard(&self.image, id, self.shard_count);
                     routed.push((owner.unwrap_or(self.shard), operation));
                 }
                 TxnOperation::List(_) => {
@@ -177,7 +177,7 @@ impl<S: Storage> Broker<S> {
                 TxnOutput::Append { partition, batch, token } => {
                     let append =
                         Append { partition, batch, txn_verification: None, then: AppendCallback::Transaction(token) };
-                    self.append_for(Coordinated::Transactions, append);
+                    self.append_for(CoordinatorType::Transactions, append);
                 }
                 TxnOutput::WriteMarkers(markers) => self.send_markers(&markers, &mut remote),
                 TxnOutput::RequestProducerIds => self.request_producer_id_block(),
@@ -233,7 +233,7 @@ impl<S: Storage> Broker<S> {
             let (id, adds_partition) =
                 (Arc::clone(&first.txn_verification.transactional_id), first.txn_verification.adds_partition);
             let producer = (first.producer_id, first.epoch);
-            let state_partition = Coordinated::Transactions.home(&self.image, &id);
+            let state_partition = CoordinatorType::Transactions.partition_for(&self.image, &id);
             if let Some(leader) = state_partition.map(|it| it.leader).filter(|leader| *leader != self.settings.node_id)
             {
                 remote::send_verifications(context!(self), leader, verifications);

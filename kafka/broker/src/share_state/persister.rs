@@ -9,7 +9,7 @@ use super::limits::{
 use super::{Operation, ShareKey, ShareState, StateResult, wire};
 use crate::cluster::links::{Channel, Outcome};
 use crate::io::{Now, ShardId};
-use crate::metadata::{Coordinated, MetadataImage};
+use crate::metadata::{CoordinatorType, MetadataImage};
 use crate::store::Chunk;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -121,7 +121,7 @@ impl Persister {
         let (mut routed, mut remote) = (Routed::default(), Vec::new());
         for mut job in std::mem::take(&mut self.ready) {
             let is_of_peer = matches!(job.caller, Caller::Peer(..));
-            let Some(home) = Coordinated::ShareState.home(cx.image, &job.key.to_string()) else {
+            let Some(home) = CoordinatorType::ShareState.partition_for(cx.image, &job.key.to_string()) else {
                 let result = match job.operation {
                     _ if is_of_peer => Err(ErrorCode::NotCoordinator),
                     Operation::Summarize => Ok(ShareState::NONE),

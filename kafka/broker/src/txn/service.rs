@@ -11,7 +11,7 @@ use crate::group::memory::LongIdBudget;
 use crate::group::offsets::TopicPartition;
 use crate::io::Now;
 use crate::memory::{MemoryLimit, Pool};
-use crate::metadata::{Coordinated, MetadataImage, TRANSACTIONS_TOPIC, features};
+use crate::metadata::{CoordinatorType, MetadataImage, TRANSACTIONS_TOPIC, features};
 use crate::partition::request::{ReplyTo, VerificationRequest};
 use crate::store::ReadFault;
 use protocol::ErrorCode;
@@ -146,7 +146,7 @@ impl Transactions {
 
     /// Records the partitions that this broker has taken over from a running Kafka broker since the image `old`.
     fn start_takeover_grace(&mut self, now: Now, image: &MetadataImage, old: &MetadataImage) {
-        let (node_id, name) = (image.settings().node_id, Coordinated::Transactions.topic());
+        let (node_id, name) = (image.settings().node_id, CoordinatorType::Transactions.topic());
         let Some((before, after)) = old.topic(name).zip(image.topic(name)) else { return };
         for (before, after) in before.partitions.iter().zip(after.partitions.iter()) {
             let is_running = || image.members().brokers.get(&before.leader).is_some_and(|broker| !broker.fenced);
@@ -158,9 +158,9 @@ impl Transactions {
 
     fn is_in_takeover_grace(&self, now: Now, image: &MetadataImage, id: &str) -> bool {
         !self.takeover_grace_until_ms.is_empty()
-            && Coordinated::Transactions
-                .home(image, id)
-                .and_then(|home| self.takeover_grace_until_ms.get(&home.partition_id))
+            && CoordinatorType::Transactions
+                .partition_for(image, id)
+                .and_then(|state_partition| self.takeover_grace_until_ms.get(&state_partition.partition_id))
                 .is_some_and(|until_ms| now.mono_ms < *until_ms)
     }
 }
@@ -169,7 +169,7 @@ impl Coordinator for Transactions {
     fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
         self.start_takeover_grace(now, new, old);
         let coordinator = &mut self.coordinator;
-        coordinator.partition_count = Coordinated::Transactions.partition_count(new);
+        coordinator.partition_count = CoordinatorType::Transactions.partition_count(new);
         coordinator.settings.feature_level = new.features().get(features::TRANSACTION_VERSION).copied().unwrap_or(0);
         coordinator.settings.may_be_zombie = new.has_peers();
         coordinator.settings.is_expiry_suspended = !new.permits_expiry();

@@ -230,7 +230,7 @@ async fn position(me: &mut Actor, region: usize, job: Job) -> Checked<Option<i64
     let Some(to) = find_coordinator(me, region, job.id, 0).await? else { return Ok(None) };
     // A deposed coordinator would return an old offset. A real consumer joins its group first.
     let home = image(&me.scene, region)
-        .and_then(|image| Some(broker::metadata::Coordinated::Groups.home(&image, job.id)?.leader));
+        .and_then(|image| Some(broker::metadata::CoordinatorType::Groups.partition_for(&image, job.id)?.leader));
     let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(job.id, STREAM, job.input) };
     Ok(fetch_one(me, to, &request).await?.filter(|_| home == Some(to)).map(|offset| offset.max(0)))
 }

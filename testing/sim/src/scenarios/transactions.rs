@@ -5,7 +5,7 @@ use super::steps::{await_coordinator, create, replica, run, state, until_exactly
 use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, name_of};
 use crate::scene::Scene;
-use broker::metadata::Coordinated;
+use broker::metadata::CoordinatorType;
 use protocol::ErrorCode;
 use protocol::batch::BatchBuilder;
 use protocol::messages::fetch::FetchRequest;
@@ -45,7 +45,8 @@ pub(crate) fn deposed_coordinator_fences_no_producer() -> Checked {
     run(&[], async |mut me| {
         let (first, _) = open(&mut me).await?;
         let old = first.coordinator;
-        let coordinator = |scene: &Scene| Coordinated::Transactions.home(&scene.image(), ID).map_or(-1, |it| it.leader);
+        let coordinator =
+            |scene: &Scene| CoordinatorType::Transactions.partition_for(&scene.image(), ID).map_or(-1, |it| it.leader);
         change_links(&me, old, |link| link.is_cut = true);
         until_exactly(&me, |scene| ![old, -1].contains(&coordinator(scene))).await?;
 

@@ -19,7 +19,7 @@ use crate::metadata::region::{CUT, ROLE, RegionRole};
 use crate::metadata::shadow::{
     BASELINE_GROUP, SHADOW_OFFSETS, SHADOW_TRANSACTIONS, WAIVED, is_shadow_name, name_in_primary,
 };
-use crate::metadata::{Coordinated, MetadataImage};
+use crate::metadata::{CoordinatorType, MetadataImage};
 use crate::partition::list_offsets::{EARLIEST, FROZEN_END};
 use crate::partition::produce::validate::AppendRules;
 use crate::replication::session::by_topic;
@@ -276,7 +276,7 @@ impl Region {
         attempt.revocations = cut.revocations.into_iter().map(|it| (it, evidence.logs[&it.key].copied_end)).collect();
 
         for (group, offsets) in cut.offsets {
-            if Coordinated::Groups.home(cx.image, &group).is_none() {
+            if CoordinatorType::Groups.partition_for(cx.image, &group).is_none() {
                 self.create_offsets_topic(cx);
             }
             if !marks::planted!("region: leave group offsets behind the cut") {

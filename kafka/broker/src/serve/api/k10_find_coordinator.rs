@@ -11,7 +11,7 @@
 //! are INVALID_REQUEST.
 
 use crate::cores::Endpoint;
-use crate::metadata::Coordinated;
+use crate::metadata::CoordinatorType;
 use crate::request::{Disconnect, Request};
 use crate::share_state::ShareKey;
 use crate::{Broker, Storage};
@@ -72,12 +72,12 @@ fn find<S: Storage>(
     // Authorize first, so that an unauthorized client cannot trigger the topic's creation.
     let access = broker.access(request);
     let kind = match key_type {
-        KEY_TYPE_GROUP => access.group(key).and(Ok(Coordinated::Groups))?,
-        KEY_TYPE_TRANSACTION => access.transactional_id(key).and(Ok(Coordinated::Transactions))?,
+        KEY_TYPE_GROUP => access.group(key).and(Ok(CoordinatorType::Groups))?,
+        KEY_TYPE_TRANSACTION => access.transactional_id(key).and(Ok(CoordinatorType::Transactions))?,
         KEY_TYPE_SHARE if request.header.version >= SHARE_SINCE => {
             access.as_inter_broker().cluster()?;
             ShareKey::parse(key).ok_or(ErrorCode::InvalidRequest)?;
-            Coordinated::ShareState
+            CoordinatorType::ShareState
         }
         _ => return Err(ErrorCode::InvalidRequest),
     };
@@ -88,7 +88,7 @@ fn find<S: Storage>(
     }
 
     let shard = kind.shard(&broker.image, key, broker.shard_count).ok_or(ErrorCode::NotCoordinator)?;
-    let leader = kind.home(&broker.image, key).map_or(NO_NODE, |home| home.leader);
+    let leader = kind.partition_for(&broker.image, key).map_or(NO_NODE, |state_partition| state_partition.leader);
     let core = if broker.settings.has_core_endpoints() { usize::from(shard.0) } else { 0 };
     let endpoints = broker.image.client_endpoints(leader, request.client.local);
     endpoints.into_iter().nth(core).ok_or(ErrorCode::CoordinatorNotAvailable)

@@ -9,7 +9,7 @@
 
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::group::offsets::TopicPartition;
-use crate::metadata::{Coordinated, OFFSETS_TOPIC};
+use crate::metadata::{CoordinatorType, OFFSETS_TOPIC};
 use crate::request::{Disconnect, Request};
 use crate::txn::operation::{TxnOperation, TxnRequest, TxnResult};
 use crate::{Broker, Storage};
@@ -42,11 +42,11 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 /// Passes an authorized request to the transaction coordinator.
 pub(crate) fn add<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(AddOffsetsToTxnRequest::decode)?;
-    let Some(home) = Coordinated::Groups.home(&broker.image, &body.group_id) else {
+    let Some(state_partition) = CoordinatorType::Groups.partition_for(&broker.image, &body.group_id) else {
         respond(broker, request, &Err(ErrorCode::CoordinatorLoadInProgress));
         return Ok(());
     };
-    let partitions = vec![TopicPartition { topic: OFFSETS_TOPIC.into(), partition: home.partition_id }];
+    let partitions = vec![TopicPartition { topic: OFFSETS_TOPIC.into(), partition: state_partition.partition_id }];
     let add = TxnRequest::Add { producer: (body.producer_id, body.producer_epoch), partitions, version: 0 };
     broker.submit_txn_operations(request, [TxnOperation::Request(Arc::from(&*body.transactional_id), add)]);
     Ok(())

@@ -7,7 +7,7 @@ use protocol::Uuid;
 
 /// The kinds of coordinators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Coordinated {
+pub enum CoordinatorType {
     /// By group id.
     Groups,
     /// By transactional id.
@@ -16,16 +16,17 @@ pub enum Coordinated {
     ShareState,
 }
 
-impl Coordinated {
+impl CoordinatorType {
     /// Every kind.
-    pub const KINDS: &[Coordinated] = &[Coordinated::Groups, Coordinated::Transactions, Coordinated::ShareState];
+    pub const KINDS: &[CoordinatorType] =
+        &[CoordinatorType::Groups, CoordinatorType::Transactions, CoordinatorType::ShareState];
 
     /// The internal topic that stores the coordinator's records.
     pub fn topic(self) -> &'static str {
         match self {
-            Coordinated::Groups => OFFSETS_TOPIC,
-            Coordinated::Transactions => TRANSACTIONS_TOPIC,
-            Coordinated::ShareState => SHARE_STATE_TOPIC,
+            CoordinatorType::Groups => OFFSETS_TOPIC,
+            CoordinatorType::Transactions => TRANSACTIONS_TOPIC,
+            CoordinatorType::ShareState => SHARE_STATE_TOPIC,
         }
     }
 
@@ -35,14 +36,15 @@ impl Coordinated {
     }
 
     /// The internal topic's partition for a coordinator key; `None` as long as the topic does not exist.
-    pub fn home<'a>(self, image: &'a MetadataImage, key: &str) -> Option<&'a PartitionImage> {
+    pub fn partition_for<'a>(self, image: &'a MetadataImage, key: &str) -> Option<&'a PartitionImage> {
         let count = Some(self.partition_count(image)).filter(|count| *count > 0)?;
         image.topic(self.topic())?.partition(hash::partition_of(key, count))
     }
 
     /// The shard that coordinates a key, if this broker does; `None` as long as the topic does not exist.
     pub(crate) fn shard(self, image: &MetadataImage, key: &str, shards: u16) -> Option<ShardId> {
-        self.home(image, key).map(|home| image.owner(home.topic_id, home.partition_id, shards))
+        self.partition_for(image, key)
+            .map(|state_partition| image.owner(state_partition.topic_id, state_partition.partition_id, shards))
     }
 }
 

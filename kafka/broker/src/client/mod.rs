@@ -1,12 +1,12 @@
 //! The client at the other end of a connection: its addresses and identity. A copy travels with each request that
 //! another shard serves, and with a connection that moves.
 
-pub mod heartbeat_wait;
+pub mod heartbeat_hold;
 pub mod loopback;
 
 #[doc(hidden)]
 pub use crate::compat::in_client::*;
-pub use heartbeat_wait::HeartbeatWait;
+pub use heartbeat_hold::HeartbeatHold;
 use security::acl::ANONYMOUS;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub struct Client {
     /// It is connected to a controller listener.
     pub(crate) is_at_controller: bool,
     /// Whether the responses to its heartbeats may be delayed.
-    pub(crate) heartbeat_wait: HeartbeatWait,
+    pub(crate) heartbeat_hold: HeartbeatHold,
     /// `None` for an anonymous client.
     pub(crate) identity: Option<Arc<Identity>>,
     /// The throttle time of its current request.
@@ -44,7 +44,7 @@ impl Client {
             peer,
             local,
             is_at_controller: false,
-            heartbeat_wait: HeartbeatWait::None,
+            heartbeat_hold: HeartbeatHold::None,
             identity: None,
             throttle_ms: 0,
         }

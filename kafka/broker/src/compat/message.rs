@@ -2,7 +2,7 @@
 
 use crate::PartitionKey;
 use crate::connections::Client;
-use crate::connections::heartbeat_wait::Ending;
+use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::log_dirs::{PartitionFilter, PreferredLogDir, Replica};
@@ -39,7 +39,7 @@ pub struct TxnTell(TxnResult);
 #[derive(Debug)]
 pub enum Message<C: Chunk> {
     Forward { origin: Origin, frame: C, client: Client },
-    EndHold { conn: ConnId, ending: Ending },
+    EndHold { conn: ConnId, ending: HoldEndReason },
     Answer { origin: Origin, parts: Vec<ReplyPart<C>> },
     Close { origin: Origin, reason: String },
     Ask { gather: u64, parts: Vec<AskPart<C>> },
@@ -75,7 +75,7 @@ impl<C: Chunk> Message<C> {
     pub fn into_shard_message(self) -> Option<ShardMessage<C>> {
         Some(match self {
             Message::Forward { origin, frame, client } => ShardMessage::ForwardedRequest { origin, frame, client },
-            Message::EndHold { conn, ending } => ShardMessage::EndHeartbeatWait { conn, ending },
+            Message::EndHold { conn, ending } => ShardMessage::EndHeartbeatHold { conn, reason: ending },
             Message::Answer { origin, parts } => ShardMessage::ForwardedResponse { origin, parts },
             Message::Close { origin, reason } => ShardMessage::CloseConnection { origin, reason },
             Message::Ask { gather, parts } => {
@@ -118,7 +118,7 @@ impl<C: Chunk> From<ShardMessage<C>> for Message<C> {
     fn from(message: ShardMessage<C>) -> Message<C> {
         match message {
             ShardMessage::ForwardedRequest { origin, frame, client } => Message::Forward { origin, frame, client },
-            ShardMessage::EndHeartbeatWait { conn, ending } => Message::EndHold { conn, ending },
+            ShardMessage::EndHeartbeatHold { conn, reason: ending } => Message::EndHold { conn, ending },
             ShardMessage::ForwardedResponse { origin, parts } => Message::Answer { origin, parts },
             ShardMessage::CloseConnection { origin, reason } => Message::Close { origin, reason },
             ShardMessage::PartitionRequests { request_id: gather, parts } => {

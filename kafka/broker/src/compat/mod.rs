@@ -56,7 +56,7 @@ pub(crate) mod in_root {
         }
 
         pub mod patience {
-            pub use crate::client::heartbeat_wait::Ending;
+            pub use crate::client::heartbeat_hold::HoldEndReason as Ending;
         }
 
         pub mod traffic {
@@ -84,6 +84,13 @@ pub(crate) mod in_root {
 }
 
 pub(crate) mod in_client {
+    pub use crate::client::heartbeat_hold::HeartbeatHold as HeartbeatWait;
+
+    #[deprecated(note = "use `broker::client::heartbeat_hold`")]
+    pub mod heartbeat_wait {
+        pub use crate::client::heartbeat_hold::{HeartbeatHold as HeartbeatWait, HoldEndReason as Ending};
+    }
+
     #[deprecated(note = "use `broker::client::loopback`")]
     pub mod door {
         pub use crate::client::loopback::{Held, LoopbackListener as Door, LoopbackUser as Guest};

@@ -9,7 +9,7 @@
 //! | `sender` | Whether a Fetch is from a consumer, a follower or an observer |
 //! | [`sessions`] | Fetch sessions (KIP-227) |
 //! | `follower_wait` | Whether a follower's fetch may be delayed |
-//! | [`heartbeat_wait`] | Whether a group heartbeat may be delayed |
+//! | [`heartbeat_hold`] | Whether a group heartbeat may be delayed |
 //! | [`traffic`] | Which shard's partitions the connection mostly uses |
 
 pub(crate) mod auth;
@@ -20,17 +20,17 @@ pub mod sessions;
 pub(crate) mod throttle;
 pub mod traffic;
 
-pub use crate::client::{self, Client, heartbeat_wait};
+pub use crate::client::{self, Client, heartbeat_hold};
 #[doc(hidden)]
 pub use crate::compat::in_client::*;
-pub use heartbeat_wait::HeartbeatWait;
+pub use heartbeat_hold::HeartbeatHold;
 pub use traffic::MovedState;
 
 use crate::io::{ConnId, Origin};
 use auth::Authentication;
 use follower_wait::FollowerWait;
 use header_cache::HeaderCache;
-use heartbeat_wait::OpenHeartbeat;
+use heartbeat_hold::OpenHeartbeat;
 use protocol::ApiKey;
 use rustc_hash::FxHashMap;
 use std::collections::hash_map::Entry;

@@ -3,7 +3,7 @@
 //! it happens, and not with their next heartbeat. A hold also ends, with an unchanged response, when it times out or
 //! the client sends another request.
 //!
-//! The session restarts when the heartbeat arrives, and the hold does not extend it. `connections::heartbeat_wait`
+//! The session restarts when the heartbeat arrives, and the hold does not extend it. `connections::heartbeat_hold`
 //! decides which clients tolerate a hold, and detects their next request. There is no KIP for this: Kafka responds to
 //! every heartbeat at once.
 //!
@@ -21,8 +21,8 @@ use super::modern::{DeferredReply, MemberState};
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
-use crate::client::HeartbeatWait;
-use crate::client::heartbeat_wait::Ending;
+use crate::client::HeartbeatHold;
+use crate::client::heartbeat_hold::HoldEndReason;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -141,8 +141,8 @@ fn hold_ms_for_interval(interval_ms: u64) -> u64 {
 
 impl GroupCoordinator {
     /// How long to hold a classic heartbeat that has nothing to report, or `None` to respond at once.
-    pub(crate) fn hold_ms(&mut self, request: &HeartbeatRequest, heartbeat_wait: HeartbeatWait) -> Option<u64> {
-        let limit_ms = self.hold_limit_ms(heartbeat_wait, &[request.group.as_str(), request.member.as_str()])?;
+    pub(crate) fn hold_ms(&mut self, request: &HeartbeatRequest, heartbeat_hold: HeartbeatHold) -> Option<u64> {
+        let limit_ms = self.hold_limit_ms(heartbeat_hold, &[request.group.as_str(), request.member.as_str()])?;
         self.check_active(&request.group).ok()?;
         let session_ms = self.groups.get(&request.group)?.holdable_session_ms(&request.member)?;
         let hold = self.holds.member_mut(&request.group, &request.member);
@@ -156,8 +156,8 @@ impl GroupCoordinator {
         let instance = request.instance.as_ref().map_or("", InstanceId::as_str);
         let ids = [request.group.as_str(), request.member.as_str(), instance, &*request.client_id];
         let limit_ms = self
-            .hold_limit_ms(request.heartbeat_wait, &ids)
-            .filter(|_| request.heartbeat_wait == HeartbeatWait::Both)?;
+            .hold_limit_ms(request.heartbeat_hold, &ids)
+            .filter(|_| request.heartbeat_hold == HeartbeatHold::Both)?;
         let session_ms = self.cx.group_config_u64(&request.group, "consumer.session.timeout.ms");
         let state = self.groups.get(&request.group)?.consumer()?;
         state.members.get(&request.member).filter(|member| member.state != MemberState::Unrevoked)?;
@@ -169,9 +169,9 @@ impl GroupCoordinator {
 
     /// The upper limit of a hold, or `None` if this heartbeat must not be held. `ids` are the strings that the hold
     /// would keep in memory.
-    fn hold_limit_ms(&self, heartbeat_wait: HeartbeatWait, ids: &[&str]) -> Option<u64> {
+    fn hold_limit_ms(&self, heartbeat_hold: HeartbeatHold, ids: &[&str]) -> Option<u64> {
         let ids_bytes: usize = ids.iter().map(|id| id.len()).sum();
-        if heartbeat_wait == HeartbeatWait::None || self.holds.is_shutting_down || ids_bytes > HOLD_IDS_BYTES_MAX {
+        if heartbeat_hold == HeartbeatHold::None || self.holds.is_shutting_down || ids_bytes > HOLD_IDS_BYTES_MAX {
             return None;
         }
         self.cx.hold_limit_ms()
@@ -201,10 +201,10 @@ impl GroupCoordinator {
     }
 
     /// Ends a hold, because the client has sent another request or disconnected.
-    pub(crate) fn end_hold(&mut self, now: Now, ticket: RequestTicket, ending: Ending) {
+    pub(crate) fn end_hold(&mut self, now: Now, ticket: RequestTicket, reason: HoldEndReason) {
         self.cx.now = now;
         let Some((group, member)) = self.holds.tickets.get(&ticket).cloned() else { return };
-        if ending == Ending::Closed {
+        if reason == HoldEndReason::Closed {
             self.holds.member_mut(&group, &member).has_disconnected = true;
         }
         self.release_hold(&group, &member);

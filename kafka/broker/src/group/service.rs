@@ -9,7 +9,7 @@ use super::offsets::Committed;
 use super::query::{GroupQuery, GroupResult, OffsetsQuery, OffsetsResult, OffsetsTopic};
 use super::records;
 use super::settings::GroupSettings;
-use crate::connections::heartbeat_wait::Ending;
+use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::coordinator::{Append, Coordinator};
 use crate::io::{ConnId, Now, Origin, ShardId};
 use crate::metadata::{CoordinatorType, MetadataImage, OFFSETS_TOPIC};
@@ -105,9 +105,9 @@ impl Groups {
     }
 
     /// Ends the hold of a connection's heartbeat.
-    pub(crate) fn end_hold(&mut self, now: Now, shard: ShardId, conn: ConnId, ending: Ending) {
+    pub(crate) fn end_hold(&mut self, now: Now, shard: ShardId, conn: ConnId, reason: HoldEndReason) {
         if let Some(ticket) = self.held.remove(&(shard, conn)) {
-            self.coordinator.end_hold(now, ticket, ending);
+            self.coordinator.end_hold(now, ticket, reason);
         }
     }
 

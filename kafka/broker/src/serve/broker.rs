@@ -3,7 +3,7 @@
 
 use crate::access::{AclCache, Audit};
 use crate::api;
-use crate::connections::heartbeat_wait::Ending;
+use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Conn, Connections, MovedState};
@@ -291,7 +291,7 @@ impl<S: Storage> Broker<S> {
         {
             self.effects.push_back(Effect::Move { conn: origin.conn, to });
             // The connection is not read until it has moved, and it moves only once no request is in flight.
-            self.end_heartbeat_wait(origin.conn, Ending::NextRequest);
+            self.end_heartbeat_hold(origin.conn, HoldEndReason::NextRequest);
         }
     }
 
@@ -327,7 +327,7 @@ impl<S: Storage> Broker<S> {
 
     /// Releases everything that is held for a closed connection.
     fn handle_closed(&mut self, conn: ConnId) {
-        self.end_heartbeat_wait(conn, Ending::Closed);
+        self.end_heartbeat_hold(conn, HoldEndReason::Closed);
 
         // Its share sessions may be on any shard.
         if let Some(identity) = self.connections.by_id.get(&conn).and_then(|connection| connection.share_identity) {

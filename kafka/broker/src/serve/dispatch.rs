@@ -3,7 +3,7 @@
 
 use crate::access::Access;
 use crate::api::{self, Api};
-use crate::connections::heartbeat_wait::Ending;
+use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, ConnId, LogId, Origin, Storage};
 use protocol::ApiKey;
@@ -16,7 +16,7 @@ impl<S: Storage> Broker<S> {
 
         // Responses are sent in order, so a delayed heartbeat would hold up this request.
         if connection.open_heartbeat.is_some() {
-            self.end_heartbeat_wait(conn, Ending::NextRequest);
+            self.end_heartbeat_hold(conn, HoldEndReason::NextRequest);
             return self.receive_frame(conn, seq, frame);
         }
 
@@ -49,7 +49,7 @@ impl<S: Storage> Broker<S> {
     /// Like [`Broker::receive_frame`], for a Produce request whose record set is in a separate buffer. The transport's
     /// zero-copy (in-place) receive produces such requests.
     pub(super) fn receive_split_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk, records: S::Chunk) {
-        self.end_heartbeat_wait(conn, Ending::NextRequest);
+        self.end_heartbeat_hold(conn, HoldEndReason::NextRequest);
         let Some(connection) = self.connections.by_id.get_mut(&conn) else { return };
         connection.note_request(seq, &frame, self.request_clock_us);
         let (origin, client, bytes) =

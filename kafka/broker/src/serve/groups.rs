@@ -1,7 +1,7 @@
 //! Routes requests about one group to the shard that owns the group, and performs the group coordinator's outputs.
 
 use crate::Broker;
-use crate::connections::heartbeat_wait::{Ending, HeartbeatWait, OpenHeartbeat};
+use crate::connections::heartbeat_hold::{HeartbeatHold, HoldEndReason, OpenHeartbeat};
 use crate::group::service::GroupEvent;
 use crate::io::{ConnId, ShardId};
 use crate::metadata::{CoordinatorType, restore};
@@ -85,7 +85,7 @@ impl<S: Storage> Broker<S> {
     /// Records that the response to this heartbeat may be delayed, so that the connection's next request can end the
     /// delay.
     pub(crate) fn note_heartbeat(&mut self, request: &Request<S::Chunk>, group: &str) {
-        if request.client.heartbeat_wait == HeartbeatWait::None || request.origin.shard != self.shard {
+        if request.client.heartbeat_hold == HeartbeatHold::None || request.origin.shard != self.shard {
             return;
         }
         let owner = self.group_owner(group);
@@ -96,11 +96,11 @@ impl<S: Storage> Broker<S> {
 
     /// Has the coordinator respond now to a connection's delayed heartbeat, if it has one. The message cannot overtake
     /// the heartbeat.
-    pub(crate) fn end_heartbeat_wait(&mut self, conn: ConnId, ending: Ending) {
+    pub(crate) fn end_heartbeat_hold(&mut self, conn: ConnId, reason: HoldEndReason) {
         if let Some(open) =
             self.connections.by_id.get_mut(&conn).and_then(|connection| connection.open_heartbeat.take())
         {
-            self.send(open.owner, ShardMessage::EndHeartbeatWait { conn, ending });
+            self.send(open.owner, ShardMessage::EndHeartbeatHold { conn, reason });
         }
     }
 

@@ -12,7 +12,7 @@ use super::idle_fetches::IdleMessage;
 use super::share_state::StateMessage;
 use super::shares::SharePayload;
 use crate::connections::Client;
-use crate::connections::heartbeat_wait::Ending;
+use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::log_dirs::{PartitionFilter, PreferredLogDir, Replica};
@@ -47,7 +47,7 @@ pub enum ShardMessage<C: Chunk> {
     /// Closes the connection of a request, in place of a response. The reason is logged.
     CloseConnection { origin: Origin, reason: String },
     /// The group coordinator must respond now to the delayed heartbeat of one of the sender's connections.
-    EndHeartbeatWait { conn: ConnId, ending: Ending },
+    EndHeartbeatHold { conn: ConnId, reason: HoldEndReason },
 
     /// A query for the receiver's group coordinator.
     GroupQuery { reply_to: ReplyTo, query: GroupQuery },
@@ -109,8 +109,8 @@ impl<S: Storage> Broker<S> {
                 Ok(request) => self.serve_request(&request),
                 Err(error) => self.close_connection(origin, &error),
             },
-            ShardMessage::EndHeartbeatWait { conn, ending } => {
-                self.coordinators.groups.end_hold(self.now, from, conn, ending);
+            ShardMessage::EndHeartbeatHold { conn, reason } => {
+                self.coordinators.groups.end_hold(self.now, from, conn, reason);
                 self.drain_groups();
             }
             ShardMessage::ForwardedResponse { origin, parts } => self.deliver_response(origin, parts),

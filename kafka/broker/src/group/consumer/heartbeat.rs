@@ -11,7 +11,7 @@ use super::pattern::Pattern;
 use super::records::{self, assignment_epoch, group_epoch};
 use super::state::ConsumerGroup;
 use crate::Now;
-use crate::client::HeartbeatWait;
+use crate::client::HeartbeatHold;
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::effects::{GroupContext, Reply};
 use crate::group::hold::HeldHeartbeat;
@@ -33,7 +33,7 @@ pub(crate) struct ConsumerHeartbeat {
     /// The API version of the request.
     pub(crate) version: i16,
     /// Whether the client tolerates a held response.
-    pub(crate) heartbeat_wait: HeartbeatWait,
+    pub(crate) heartbeat_hold: HeartbeatHold,
     /// The client id in the request header.
     pub(crate) client_id: Arc<str>,
     /// The client's address, formatted as Java prints it.

@@ -2,7 +2,7 @@
 //! topics.
 
 use super::*;
-use crate::client::HeartbeatWait;
+use crate::client::HeartbeatHold;
 use crate::config::resource::ResourceType;
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
@@ -22,7 +22,7 @@ impl Beat {
         Beat(ConsumerHeartbeat {
             principal: None,
             version: 1,
-            heartbeat_wait: HeartbeatWait::None,
+            heartbeat_hold: HeartbeatHold::None,
             client_id: "client".into(),
             client_host: "/127.0.0.1".into(),
             group: "g".into(),

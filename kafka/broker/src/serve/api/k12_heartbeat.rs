@@ -27,7 +27,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 
     let coordinator = &mut broker.coordinators.groups.coordinator;
     let outcome = coordinator.heartbeat(broker.now, &heartbeat);
-    match outcome.ok().and_then(|()| coordinator.hold_ms(&heartbeat, request.client.heartbeat_wait)) {
+    match outcome.ok().and_then(|()| coordinator.hold_ms(&heartbeat, request.client.heartbeat_hold)) {
         Some(ms) => broker.coordinators.groups.hold(request, heartbeat, ms),
         None => {
             let error = outcome.err().unwrap_or(ErrorCode::None);

@@ -13,7 +13,7 @@
 //! Kafka lists only ApiVersions; Ringlog lists every key.
 
 use crate::cluster::neighbours;
-use crate::connections::HeartbeatWait;
+use crate::connections::HeartbeatHold;
 use crate::limits::CLIENT_SOFTWARE_BYTES_MAX;
 use crate::metadata::features;
 use crate::request::{Disconnect, Request};
@@ -54,7 +54,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..ApiVersionsResponse::default() }
     } else {
         if let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
-            conn.client.heartbeat_wait = HeartbeatWait::of(&body.client_software_name, &body.client_software_version);
+            conn.client.heartbeat_hold = HeartbeatHold::of(&body.client_software_name, &body.client_software_version);
             conn.software =
                 Some(Box::new((body.client_software_name.to_string(), body.client_software_version.to_string())));
         }

@@ -40,7 +40,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     let heartbeat = ConsumerHeartbeat {
         principal: broker.settings.security.authorizer.is_some().then(|| Box::new(request.client.clone())),
         version: request.header.version,
-        heartbeat_wait: request.client.heartbeat_wait,
+        heartbeat_hold: request.client.heartbeat_hold,
         client_id: request.header.client_id.clone().unwrap_or_else(|| Arc::from("")),
         client_host: java_host(request.client.peer.ip()).into(),
         group: (&*body.group_id).into(),

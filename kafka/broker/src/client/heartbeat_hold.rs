@@ -1,5 +1,5 @@
-//! Which clients tolerate a delayed response to a group heartbeat (`group.heartbeat.hold.ms`), by the software name and
-//! version in their ApiVersions request. `group::hold` decides when to delay, and for how long.
+//! Which clients tolerate a held response to a group heartbeat (`group.heartbeat.hold.ms`), by the software name and
+//! version in their ApiVersions request. `group::hold` decides when to hold one, and for how long.
 //!
 //! A client is listed only if its source shows that no request ever waits behind a heartbeat, in any configuration. All
 //! others get their responses at once, as from Kafka. librdkafka blocks all requests with `max.in.flight=1`, kafkajs
@@ -8,9 +8,9 @@
 
 use crate::io::ShardId;
 
-/// The group protocols in which a client's heartbeat responses may be delayed.
+/// The group protocols in which a client's heartbeat responses may be held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum HeartbeatWait {
+pub enum HeartbeatHold {
     /// None: the client is unknown, or is blocked meanwhile.
     #[default]
     None,
@@ -21,30 +21,30 @@ pub enum HeartbeatWait {
     Both,
 }
 
-impl HeartbeatWait {
+impl HeartbeatHold {
     /// The tolerance of the client software with this name and version (KIP-511).
-    pub(crate) fn of(software: &str, version: &str) -> HeartbeatWait {
+    pub(crate) fn of(software: &str, version: &str) -> HeartbeatHold {
         let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map_while(|number| number.parse::<u32>().ok());
         match (software, numbers.next(), numbers.next()) {
             // Up to 3.7 a member of the consumer protocol cannot leave while a heartbeat is under way.
-            ("apache-kafka-java", Some(3), Some(8..)) | ("apache-kafka-java", Some(4), _) => HeartbeatWait::Both,
+            ("apache-kafka-java", Some(3), Some(8..)) | ("apache-kafka-java", Some(4), _) => HeartbeatHold::Both,
             // Other vendors number their releases differently.
-            ("apache-kafka-java", ..) => HeartbeatWait::Classic,
-            _ => HeartbeatWait::None,
+            ("apache-kafka-java", ..) => HeartbeatHold::Classic,
+            _ => HeartbeatHold::None,
         }
     }
 }
 
-/// An event on a connection that ends the delay of its heartbeat response.
+/// An event on a connection that ends the hold of its heartbeat response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum HoldEndReason {
     /// Another request has arrived, whose response cannot overtake the heartbeat's.
     NextRequest,
     /// The connection was closed, possibly because the client would not wait.
     Closed,
 }
 
-/// A connection's heartbeat that has no response yet, and may be delayed.
+/// A connection's heartbeat that has no response yet, and may be held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OpenHeartbeat {
     /// The request's sequence number.
@@ -59,20 +59,20 @@ mod tests {
 
     #[test]
     fn only_clients_that_hold_nothing_back_wait() {
-        for (software, version, heartbeat_wait) in [
-            ("apache-kafka-java", "4.3.1", HeartbeatWait::Both),
-            ("apache-kafka-java", "3.8.0", HeartbeatWait::Both),
-            ("apache-kafka-java", "3.10.0-SNAPSHOT", HeartbeatWait::Both),
-            ("apache-kafka-java", "3.7.2", HeartbeatWait::Classic),
-            ("apache-kafka-java", "2.4.0", HeartbeatWait::Classic),
-            ("apache-kafka-java", "7.7.1-ccs", HeartbeatWait::Classic),
-            ("apache-kafka-java", "unknown", HeartbeatWait::Classic),
-            ("librdkafka", "2.16.0", HeartbeatWait::None),
-            ("confluent-kafka-python", "2.16.0", HeartbeatWait::None),
-            ("kafkajs", "2.2.4", HeartbeatWait::None),
-            ("", "", HeartbeatWait::None),
+        for (software, version, heartbeat_hold) in [
+            ("apache-kafka-java", "4.3.1", HeartbeatHold::Both),
+            ("apache-kafka-java", "3.8.0", HeartbeatHold::Both),
+            ("apache-kafka-java", "3.10.0-SNAPSHOT", HeartbeatHold::Both),
+            ("apache-kafka-java", "3.7.2", HeartbeatHold::Classic),
+            ("apache-kafka-java", "2.4.0", HeartbeatHold::Classic),
+            ("apache-kafka-java", "7.7.1-ccs", HeartbeatHold::Classic),
+            ("apache-kafka-java", "unknown", HeartbeatHold::Classic),
+            ("librdkafka", "2.16.0", HeartbeatHold::None),
+            ("confluent-kafka-python", "2.16.0", HeartbeatHold::None),
+            ("kafkajs", "2.2.4", HeartbeatHold::None),
+            ("", "", HeartbeatHold::None),
         ] {
-            assert_eq!(HeartbeatWait::of(software, version), heartbeat_wait, "{software} {version}");
+            assert_eq!(HeartbeatHold::of(software, version), heartbeat_hold, "{software} {version}");
         }
     }
 }

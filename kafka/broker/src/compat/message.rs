@@ -75,7 +75,7 @@ impl<C: Chunk> Message<C> {
     pub fn into_shard_message(self) -> Option<ShardMessage<C>> {
         Some(match self {
             Message::Forward { origin, frame, client } => ShardMessage::ForwardedRequest { origin, frame, client },
-            Message::EndHold { conn, ending } => ShardMessage::EndHeartbeatHold { conn, reason: ending },
+            Message::EndHold { conn, ending } => ShardMessage::EndHeartbeatWait { conn, ending },
             Message::Answer { origin, parts } => ShardMessage::ForwardedResponse { origin, parts },
             Message::Close { origin, reason } => ShardMessage::CloseConnection { origin, reason },
             Message::Ask { gather, parts } => {
@@ -89,7 +89,7 @@ impl<C: Chunk> Message<C> {
                 ShardMessage::GroupResult { reply_to: ticket.into(), result }
             }
             Message::TxnAsk { ticket, ask: TxnAsk(operation) } => {
-                ShardMessage::TxnOperation { reply_to: ticket.into(), operation }
+                ShardMessage::TxnQuery { reply_to: ticket.into(), query: operation }
             }
             Message::TxnTell { ticket, tell: TxnTell(result) } => {
                 ShardMessage::TxnResult { reply_to: ticket.into(), result }
@@ -118,7 +118,7 @@ impl<C: Chunk> From<ShardMessage<C>> for Message<C> {
     fn from(message: ShardMessage<C>) -> Message<C> {
         match message {
             ShardMessage::ForwardedRequest { origin, frame, client } => Message::Forward { origin, frame, client },
-            ShardMessage::EndHeartbeatHold { conn, reason: ending } => Message::EndHold { conn, ending },
+            ShardMessage::EndHeartbeatWait { conn, ending } => Message::EndHold { conn, ending },
             ShardMessage::ForwardedResponse { origin, parts } => Message::Answer { origin, parts },
             ShardMessage::CloseConnection { origin, reason } => Message::Close { origin, reason },
             ShardMessage::PartitionRequests { request_id: gather, parts } => {
@@ -131,7 +131,7 @@ impl<C: Chunk> From<ShardMessage<C>> for Message<C> {
             ShardMessage::GroupResult { reply_to: ticket, result } => {
                 Message::GroupTell { ticket: ticket.into(), tell: GroupTell(result) }
             }
-            ShardMessage::TxnOperation { reply_to: ticket, operation } => {
+            ShardMessage::TxnQuery { reply_to: ticket, query: operation } => {
                 Message::TxnAsk { ticket: ticket.into(), ask: TxnAsk(operation) }
             }
             ShardMessage::TxnResult { reply_to: ticket, result } => {

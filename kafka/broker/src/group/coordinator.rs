@@ -25,8 +25,9 @@ use std::sync::Arc;
 ///
 /// It does no I/O. The caller first loads its partitions (`set_partition_count`, `begin_load`, `replay`,
 /// `finish_load`). Then, in each iteration of its event loop, it passes in requests, calls
-/// [`GroupCoordinator::handle_timers`] once [`GroupCoordinator::next_deadline`] has passed, drains [`GroupCoordinator::poll_output`],
-/// and reports the result of every append to [`GroupCoordinator::appended`], in order for each partition.
+/// [`GroupCoordinator::handle_timers`] once [`GroupCoordinator::next_deadline`] has passed, drains
+/// [`GroupCoordinator::poll_output`], and reports the result of every append to [`GroupCoordinator::appended`], in
+/// order for each partition.
 ///
 /// Every request with a [`RequestTicket`](super::ids::RequestTicket) gets exactly one [`Reply`] output. For the others,
 /// the response is the return value.

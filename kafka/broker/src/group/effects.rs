@@ -234,7 +234,7 @@ impl GroupContext {
     }
 
     /// Appends a group's records as one batch, and registers its continuation. A batch that exceeds the maximum size
-    /// fails in the next [`GroupCoordinator::poll_output`](super::coordinator::Coordinator::poll_output).
+    /// fails in the next [`GroupCoordinator::poll_output`](super::coordinator::GroupCoordinator::poll_output).
     pub(crate) fn append(&mut self, partition: i32, records: Vec<GroupRecord>, pending: Pending) -> AppendToken {
         self.append_in(None, partition, records, pending)
     }

@@ -150,8 +150,8 @@ impl GroupCoordinator {
         Some(ms).filter(|ms| !hold.has_disconnected && *ms >= HOLD_MS_MIN)
     }
 
-    /// Like [`GroupCoordinator::hold_ms`], for the consumer protocol. A member that is revoking partitions is never held: it
-    /// acknowledges the revocation with its next heartbeat, and must be free to send that.
+    /// Like [`GroupCoordinator::hold_ms`], for the consumer protocol. A member that is revoking partitions is never
+    /// held: it acknowledges the revocation with its next heartbeat, and must be free to send that.
     pub(super) fn consumer_hold_ms(&mut self, request: &ConsumerHeartbeat) -> Option<u64> {
         let instance = request.instance.as_ref().map_or("", InstanceId::as_str);
         let ids = [request.group.as_str(), request.member.as_str(), instance, &*request.client_id];

@@ -363,7 +363,7 @@ impl MetadataImage {
     }
 
     /// As [`MetadataImage::group_value`], for keys that are numbers.
-    pub fn group_config_u64(&self, group: &str, key: &str) -> Option<i32> {
+    pub fn group_number(&self, group: &str, key: &str) -> Option<i32> {
         self.group_value(group, key)?.parse().ok()
     }
 

@@ -24,6 +24,9 @@ use crate::txn::operation::{TxnOperation, TxnResult};
 use crate::{Broker, ShardId, Storage, api};
 use std::sync::Arc;
 
+/// The name under which [`ShardMessage`] was released with a transaction operation.
+type TxnQuery = TxnOperation;
+
 /// A message from one shard's broker to another's. The host delivers it to [`Broker::handle_message`].
 #[doc(hidden)]
 #[allow(private_interfaces, reason = "the host carries messages without looking into them")]
@@ -47,15 +50,15 @@ pub enum ShardMessage<C: Chunk> {
     /// Closes the connection of a request, in place of a response. The reason is logged.
     CloseConnection { origin: Origin, reason: String },
     /// The group coordinator must respond now to the delayed heartbeat of one of the sender's connections.
-    EndHeartbeatHold { conn: ConnId, reason: HoldEndReason },
+    EndHeartbeatWait { conn: ConnId, ending: HoldEndReason },
 
     /// A query for the receiver's group coordinator.
     GroupQuery { reply_to: ReplyTo, query: GroupQuery },
     /// The result of a `GroupQuery`.
     GroupResult { reply_to: ReplyTo, result: GroupResult },
-    /// An operation for the receiver's transaction coordinator.
-    TxnOperation { reply_to: ReplyTo, operation: TxnOperation },
-    /// The result of a `TxnOperation`.
+    /// An operation for the receiver's transaction coordinator. It may be a write, such as EndTxn.
+    TxnQuery { reply_to: ReplyTo, query: TxnQuery },
+    /// The result of the operation in a `TxnQuery`.
     TxnResult { reply_to: ReplyTo, result: TxnResult },
     /// Operations for the receiver's share coordinator, or their results.
     ShareState(StateMessage),
@@ -109,7 +112,7 @@ impl<S: Storage> Broker<S> {
                 Ok(request) => self.serve_request(&request),
                 Err(error) => self.close_connection(origin, &error),
             },
-            ShardMessage::EndHeartbeatHold { conn, reason } => {
+            ShardMessage::EndHeartbeatWait { conn, ending: reason } => {
                 self.coordinators.groups.end_hold(self.now, from, conn, reason);
                 self.drain_groups();
             }
@@ -139,7 +142,7 @@ impl<S: Storage> Broker<S> {
                     group_responses::respond_to_queries(self, &pending, results);
                 }
             }
-            ShardMessage::TxnOperation { reply_to, operation } => {
+            ShardMessage::TxnQuery { reply_to, query: operation } => {
                 if let Err(code) = self.coordinators.transactions.submit(self.now, &self.image, reply_to, operation) {
                     self.send_txn_result(reply_to, Err(code));
                 }

@@ -1,9 +1,8 @@
 //! Connects the transaction coordinator to the rest of the broker.
 //!
 //! Client requests and partition leaders send operations to the coordinator on the shard that owns the transactional
-//! id, and the
-//! results return to the requesting shard. The coordinator in turn appends to `__transaction_state`, and sends markers
-//! to partitions.
+//! id, and the results return to the requesting shard. The coordinator in turn appends to `__transaction_state`, and
+//! sends markers to partitions.
 
 use super::cluster::context;
 use super::hanging_transactions::Suspects;
@@ -50,8 +49,8 @@ impl TxnVerification {
 }
 
 impl<S: Storage> Broker<S> {
-    /// Sends a client's authorized operations to their coordinators. The request's API handler responds once all results
-    /// are in.
+    /// Sends a client's authorized operations to their coordinators. The request's API handler responds once all
+    /// results are in.
     pub(crate) fn submit_txn_operations(
         &mut self,
         request: &Request<S::Chunk>,
@@ -103,7 +102,7 @@ impl<S: Storage> Broker<S> {
             let reply_to = ReplyTo { shard: self.shard, request_id, slot };
             match denials[slot as usize] {
                 Some(code) => self.send_txn_result(reply_to, Err(code)),
-                None => self.send(to, ShardMessage::TxnOperation { reply_to, operation }),
+                None => self.send(to, ShardMessage::TxnQuery { reply_to, query: operation }),
             }
         }
     }
@@ -145,7 +144,7 @@ impl<S: Storage> Broker<S> {
             ApiKey::EndTxn => return k26_end_txn::respond(self, &request, &results[0]),
             ApiKey::DescribeTransactions => k65_describe_transactions::respond(self, &request, results),
             ApiKey::ListTransactions => k66_list_transactions::respond(self, &request, results),
-            other => unreachable!("{other:?} makes no transaction operations"),
+            other => unreachable!("{other:?} submits no transaction operations"),
         };
 
         if let Err(refusal) = served {

@@ -56,7 +56,7 @@ pub(super) fn reset_timestamp(image: &MetadataImage, group: &str, wall_ms: i64) 
 /// The broker's bounds may have changed since the group's own value was validated.
 fn bounded(image: &MetadataImage, group: &str, name: &str) -> Option<i64> {
     let key = group::find(name)?;
-    let value = image.group_config_u64(group, name).or_else(|| key.default.parse().ok())?.into();
+    let value = image.group_number(group, name).or_else(|| key.default.parse().ok())?.into();
     if image.group_configs(group).is_none_or(|own| !own.contains_key(name)) {
         return Some(value);
     }

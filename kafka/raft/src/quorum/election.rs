@@ -94,8 +94,8 @@ impl Quorum {
 
         // The round is lost if there would be no majority even with all outstanding votes.
         let is_lost = !self.voters().has_majority(|voter| election.votes.get(&voter.id) != Some(&Vote::Rejected));
-        // The extension is for slow disks. A voter that has rejected a pre-vote is not waiting for its disk, and may grant the
-        // next one, so the timeout is not extended then.
+        // The extension is for slow disks. A voter that has rejected a pre-vote is not waiting for its disk, and may
+        // grant the next one, so the timeout is not extended then.
         let is_rejected = self.state() == State::Prospective
             && election.votes.iter().any(|(id, vote)| *vote == Vote::Rejected && *id != self.config.local.id);
         let is_expired =
@@ -125,9 +125,9 @@ impl Quorum {
 
     /// Handles a Vote request. The response is withheld until the vote is durable.
     pub(super) fn on_vote(&mut self, origin: &Origin, request: &VoteRequest<'_>) -> Result<(), ErrorCode> {
-        let partition = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
-        let vote = self.vote(request.voter_id, partition);
-        let leader = self.leader_for(origin, partition.replica_id);
+        let partition_request = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
+        let vote = self.vote(request.voter_id, partition_request);
+        let leader = self.leader_for(origin, partition_request.replica_id);
         let partition = PartitionResult {
             partition_index: 0,
             error_code: vote.err().map_or(0, ErrorCode::code),

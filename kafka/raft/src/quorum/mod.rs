@@ -73,10 +73,11 @@ pub struct Quorum {
     /// The endpoints of `election_state.leader_id`, as far as they are known.
     leader_endpoints: Endpoints,
     log: Log,
-    /// The log end that this replica had, and may have acknowledged, before it lost data ([`Recovery::with_log_end_before_loss`]).
-    /// Between events it is beyond the end of `log`.
+    /// The log end that this replica had, and may have acknowledged, before it lost data
+    /// ([`Recovery::with_log_end_before_loss`]). Between events it is beyond the end of `log`.
     log_end_before_loss: Option<OffsetAndEpoch>,
-    /// Set after a forced recovery, while the host may still install a newer log ([`Recovery::with_candidacy_suspended`]).
+    /// Set after a forced recovery, while the host may still install a newer log
+    /// ([`Recovery::with_candidacy_suspended`]).
     is_candidacy_suspended: bool,
     /// The highest log end that other nodes have reported as committed ([`Quorum::learn_committed`]).
     known_committed_end: OffsetAndEpoch,

@@ -116,8 +116,9 @@ impl Quorum {
             && self.election_state.epoch < i32::MAX
     }
 
-    /// The only place where `election_state` changes. It discards the in-flight requests, so their responses are ignored. That
-    /// guarantees that a pre-vote is never counted as a vote, and that a fetch response refers to the current log.
+    /// The only place where `election_state` changes. It discards the in-flight requests, so their responses are
+    /// ignored. That guarantees that a pre-vote is never counted as a vote, and that a fetch response refers to the
+    /// current log.
     pub(super) fn transition(&mut self, state: QuorumState, role: Role) {
         self.in_flight.discard_all();
         let role = std::mem::replace(&mut self.role, role);

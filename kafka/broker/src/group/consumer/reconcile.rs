@@ -1,6 +1,6 @@
 //! Reconciliation: a member's next step from its current assignment to its target. The member first revokes partitions,
-//! then acknowledges that, and then gets the partitions that no other member owns. These are pure functions; `rebalance`
-//! calls them and stores the result.
+//! then acknowledges that, and then gets the partitions that no other member owns. These are pure functions;
+//! `rebalance` calls them and stores the result.
 
 use super::member::ConsumerMember;
 use super::partitions::{self, PartitionSet};
@@ -55,8 +55,8 @@ pub(crate) fn next_assignment(
     (!is_same).then_some(next)
 }
 
-/// Revokes the topics that a member no longer subscribes to, without changing its epoch. It applies when [`next_assignment`]
-/// returns `None`.
+/// Revokes the topics that a member no longer subscribes to, without changing its epoch. It applies when
+/// [`next_assignment`] returns `None`.
 pub(crate) fn unsubscribe(
     member: &ConsumerMember,
     owned: Option<&PartitionSet>,

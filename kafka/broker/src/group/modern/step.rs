@@ -7,7 +7,7 @@ use crate::group::records::GroupRecord;
 use crate::group::timers::Timer;
 use crate::metadata::{MetadataImage, TopicImage};
 
-/// The topics hash of a group that reads no topic: FNV's offset basis.
+/// The metadata hash of a group that subscribes to no topic: FNV's offset basis.
 pub(crate) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
 
 /// One step of a group: the context that it runs in, and the records that it produces.

@@ -57,10 +57,10 @@ fn groups_and_client_metrics_are_stored_described_and_listed() {
         assert_eq!(cluster.value(CLIENT_METRICS, "m", "interval.ms"), ("100".to_owned(), 7));
         assert_eq!(cluster.listed(1, &[GROUP, CLIENT_METRICS]), [("g".to_owned(), 32), ("m".to_owned(), 16)]);
         let image = cluster.world.brokers.last().unwrap().image().clone();
-        assert_eq!(image.group_config_u64("g", session), Some(50_000));
-        assert_eq!(image.group_config_u64("other", session), Some(45_000));
-        assert_eq!(image.group_config_u64("other", "consumer.heartbeat.interval.ms"), Some(6_000));
-        assert_eq!(image.group_config_u64("g", "no.such.key"), None);
+        assert_eq!(image.group_number("g", session), Some(50_000));
+        assert_eq!(image.group_number("other", session), Some(45_000));
+        assert_eq!(image.group_number("other", "consumer.heartbeat.interval.ms"), Some(6_000));
+        assert_eq!(image.group_number("g", "no.such.key"), None);
     };
     look(&mut cluster);
     cluster.restart(2);

@@ -7,7 +7,7 @@ use super::commit::{CommitReply, Written};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
-use super::memory::{Charge, LongIds, MemberMemory};
+use super::memory::{Charge, LongIdBudget, MemberMemory};
 use super::modern::{DeferredReply, GroupError};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
@@ -36,14 +36,14 @@ pub(crate) enum GroupOutput {
         /// The response.
         reply: Reply,
     },
-    /// Append the records as one batch, and call `Coordinator::appended` once they are durable or have failed. The
+    /// Append the records as one batch, and call `GroupCoordinator::appended` once they are durable or have failed. The
     /// results of one partition must be reported in the order of its appends.
     Append {
         /// Partition of `__consumer_offsets`.
         partition: i32,
         /// Never empty.
         records: Vec<GroupRecord>,
-        /// Identifies the append in `Coordinator::appended`.
+        /// Identifies the append in `GroupCoordinator::appended`.
         token: AppendToken,
         /// A transactional batch may wait for transaction verification, and later batches may overtake it.
         transaction: Option<InTransaction>,
@@ -141,7 +141,7 @@ pub(crate) struct Pending {
 
 /// The outputs, timers and appends in flight, and the context that every step of a group needs.
 #[derive(Debug)]
-pub(crate) struct Effects {
+pub(crate) struct GroupContext {
     /// The coordinator's static settings.
     pub(crate) settings: GroupSettings,
     /// The time of the current call.
@@ -157,11 +157,11 @@ pub(crate) struct Effects {
     /// The memory of groups and their offsets.
     pub(crate) offset_memory: Pool,
     /// The memory of long group ids and protocol types.
-    pub(crate) long_ids: LongIds,
+    pub(crate) long_ids: LongIdBudget,
     /// The current metadata, for topics and group configurations.
     pub(crate) image: Arc<MetadataImage>,
     /// Incremented whenever topics change, so that a group can cheaply tell whether it must look at them again.
-    pub(crate) topics_changes: u64,
+    pub(crate) topics_version: u64,
     out: VecDeque<GroupOutput>,
     pending: HashMap<AppendToken, Pending>,
     /// Appends that exceed the maximum batch size, and have yet to be failed.
@@ -169,7 +169,7 @@ pub(crate) struct Effects {
     next_token: u64,
 }
 
-impl Effects {
+impl GroupContext {
     /// Starts without outputs or timers.
     pub(crate) fn new(settings: GroupSettings, seed: u128) -> Self {
         Self {
@@ -178,13 +178,13 @@ impl Effects {
                 settings.member_bytes_max / settings.shards / super::limits::SHARE_MEMORY_DIVISOR,
             ),
             offset_memory: Pool::new(settings.offset_bytes_max),
-            long_ids: LongIds::beside(settings.member_bytes_max / settings.shards),
+            long_ids: LongIdBudget::for_limit(settings.member_bytes_max / settings.shards),
             settings,
             now: Now::default(),
             timers: Timers::default(),
             ids: MemberIds::new(seed),
             image: Arc::default(),
-            topics_changes: 0,
+            topics_version: 0,
             out: VecDeque::new(),
             pending: HashMap::new(),
             oversized: VecDeque::new(),
@@ -234,12 +234,12 @@ impl Effects {
     }
 
     /// Appends a group's records as one batch, and registers its continuation. A batch that exceeds the maximum size
-    /// fails in the next [`Coordinator::poll_output`](super::coordinator::Coordinator::poll_output).
+    /// fails in the next [`GroupCoordinator::poll_output`](super::coordinator::GroupCoordinator::poll_output).
     pub(crate) fn append(&mut self, partition: i32, records: Vec<GroupRecord>, pending: Pending) -> AppendToken {
         self.append_in(None, partition, records, pending)
     }
 
-    /// Like [`Effects::append`], optionally within a transaction.
+    /// Like [`GroupContext::append`], optionally within a transaction.
     pub(crate) fn append_in(
         &mut self,
         transaction: Option<InTransaction>,
@@ -269,7 +269,7 @@ impl Effects {
 
     /// The effective value of a numeric group config such as `streams.session.timeout.ms`: the group's override or the
     /// broker's dynamic default, within the broker's bounds, or else the broker's static value.
-    pub(crate) fn group_number(&self, group: &GroupId, name: &str) -> u64 {
+    pub(crate) fn group_config_u64(&self, group: &GroupId, name: &str) -> u64 {
         let Some(key) = config::group::find(name) else { unreachable!("{name} is not a group config") };
         let layers = self.image.layers();
         let bound = |bound: config::group::Bound| layers.broker_parsed::<u64>(bound?.0);
@@ -282,7 +282,7 @@ impl Effects {
     }
 
     /// The effective value of a group config that is not a number.
-    pub(crate) fn group_text(&self, group: &GroupId, name: &str) -> Cow<'_, str> {
+    pub(crate) fn group_config_str(&self, group: &GroupId, name: &str) -> Cow<'_, str> {
         let Some(key) = config::group::find(name) else { unreachable!("{name} is not a group config") };
         key.value(self.image.layers(), self.image.group_configs(group.as_str())).0
     }

@@ -2,17 +2,17 @@
 //! [`Coordinator`].
 
 use super::classic::heartbeat::HeartbeatRequest;
-use super::coordinator::Coordinator as GroupCoordinator;
+use super::coordinator::GroupCoordinator;
 use super::effects::{GroupOutput, Reply};
 use super::ids::{AppendToken, GroupId, RequestTicket};
 use super::offsets::Committed;
 use super::query::{GroupQuery, GroupResult, OffsetsQuery, OffsetsResult, OffsetsTopic};
 use super::records;
 use super::settings::GroupSettings;
-use crate::connections::heartbeat_wait::Ending;
+use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::coordinator::{Append, Coordinator};
 use crate::io::{ConnId, Now, Origin, ShardId};
-use crate::metadata::{Coordinated, MetadataImage, OFFSETS_TOPIC};
+use crate::metadata::{CoordinatorType, MetadataImage, OFFSETS_TOPIC};
 use crate::partition::produce::internal::AppendCallback;
 use crate::partition::request::ReplyTo;
 use crate::request::{Header, Request};
@@ -105,9 +105,9 @@ impl Groups {
     }
 
     /// Ends the hold of a connection's heartbeat.
-    pub(crate) fn end_hold(&mut self, now: Now, shard: ShardId, conn: ConnId, ending: Ending) {
+    pub(crate) fn end_hold(&mut self, now: Now, shard: ShardId, conn: ConnId, reason: HoldEndReason) {
         if let Some(ticket) = self.held.remove(&(shard, conn)) {
-            self.coordinator.end_hold(now, ticket, ending);
+            self.coordinator.end_hold(now, ticket, reason);
         }
     }
 
@@ -234,7 +234,7 @@ impl Groups {
 
 impl Coordinator for Groups {
     fn apply_image(&mut self, now: Now, old: &MetadataImage, new: &Arc<MetadataImage>) {
-        let count = Coordinated::Groups.partition_count(new);
+        let count = CoordinatorType::Groups.partition_count(new);
         self.coordinator.set_image(Arc::clone(new));
         self.coordinator.set_partition_count(count);
         let gone: BTreeSet<Arc<str>> = old

@@ -6,7 +6,7 @@ use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
 use super::effects::{Continuation, Pending};
 use super::ids::{GroupId, Incarnation, InstanceId, MemberId};
-use super::memory::{Charge, LongIds, MemberMemory};
+use super::memory::{Charge, LongIdBudget, MemberMemory};
 use super::modern::ModernGroup;
 use super::offsets::Offsets;
 use crate::memory::Pool;
@@ -44,7 +44,7 @@ pub(crate) enum GroupKind {
 
 impl Group {
     /// A group without members and offsets.
-    pub(crate) fn new(id: GroupId, incarnation: Incarnation, partition: i32, long_ids: &LongIds) -> Self {
+    pub(crate) fn new(id: GroupId, incarnation: Incarnation, partition: i32, long_ids: &LongIdBudget) -> Self {
         Self {
             _id_charge: long_ids.charge(id.as_str()),
             offsets: Offsets::new(&id),
@@ -137,11 +137,11 @@ impl Group {
     }
 
     /// Whether any member subscribes to the topic.
-    pub(crate) fn reads(&self, topic: &str) -> bool {
+    pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.kind {
             GroupKind::OffsetsOnly => false,
-            GroupKind::Classic(classic) => classic.reads(topic),
-            GroupKind::Modern(state) => state.reads(topic),
+            GroupKind::Classic(classic) => classic.is_subscribed_to(topic),
+            GroupKind::Modern(state) => state.is_subscribed_to(topic),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use crate::access::{AclCache, Audit};
 use crate::api;
-use crate::connections::heartbeat_wait::Ending;
+use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::connections::sessions::Sessions;
 use crate::connections::traffic::REQUEST_BYTES;
 use crate::connections::{Conn, Connections, MovedState};
@@ -12,7 +12,7 @@ use crate::group::query::GroupResult;
 use crate::group::service::Groups;
 use crate::io::{ConnId, Now, Origin, PartitionKey, ShardId};
 use crate::memory::MemoryLimit;
-use crate::metadata::{Coordinated, MetadataImage};
+use crate::metadata::{CoordinatorType, MetadataImage};
 use crate::partition::Partitions;
 use crate::partition::producers::memory::ProducerMemory;
 use crate::partition::request::RoutedResponse;
@@ -40,7 +40,7 @@ use crate::share::message::ShareMessage;
 use crate::share_state::coordinator::ShareCoordinator;
 use crate::share_state::{Persister, StateResult};
 use crate::store::{LogId, Storage, StorageEvent};
-use crate::txn::query::TxnResult;
+use crate::txn::operation::TxnResult;
 use crate::txn::service::Transactions;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, VecDeque};
@@ -86,7 +86,7 @@ pub struct Broker<S: Storage> {
 
     pub(crate) coordinators: Coordinators,
     pub(super) group_queries: Queries<PendingGroupRequest, GroupResult>,
-    pub(super) txn_queries: Queries<TxnCaller<S::Chunk>, TxnResult>,
+    pub(super) txn_operations: Queries<TxnCaller<S::Chunk>, TxnResult>,
     pub(super) hanging_transactions: HangingTransactions,
     pub(super) producer_ids: ProducerIds,
 
@@ -157,7 +157,7 @@ impl<S: Storage> Broker<S> {
             persister: Persister::new(shard),
             share_state_requests: Queries::new(),
             share_offset_requests: FxHashMap::default(),
-            txn_queries: Queries::new(),
+            txn_operations: Queries::new(),
             hanging_transactions: HangingTransactions::default(),
             producer_ids: ProducerIds::default(),
             log_dirs: LogDirs::default(),
@@ -291,7 +291,7 @@ impl<S: Storage> Broker<S> {
         {
             self.effects.push_back(Effect::Move { conn: origin.conn, to });
             // The connection is not read until it has moved, and it moves only once no request is in flight.
-            self.end_heartbeat_wait(origin.conn, Ending::NextRequest);
+            self.end_heartbeat_hold(origin.conn, HoldEndReason::NextRequest);
         }
     }
 
@@ -327,7 +327,7 @@ impl<S: Storage> Broker<S> {
 
     /// Releases everything that is held for a closed connection.
     fn handle_closed(&mut self, conn: ConnId) {
-        self.end_heartbeat_wait(conn, Ending::Closed);
+        self.end_heartbeat_hold(conn, HoldEndReason::Closed);
 
         // Its share sessions may be on any shard.
         if let Some(identity) = self.connections.by_id.get(&conn).and_then(|connection| connection.share_identity) {
@@ -364,13 +364,13 @@ impl<S: Storage> Broker<S> {
         self.partitions.expire_producers(self.now, || self.image.layers().broker_parsed("producer.id.expiration.ms"));
 
         self.handle_share_timers();
-        for &kind in Coordinated::KINDS {
+        for &kind in CoordinatorType::KINDS {
             self.coordinators.of(kind).handle_timers(self.now);
             self.drain_coordinator(kind);
         }
 
         if let Some((suspects, query)) = self.hanging_transactions.poll_query(self.now, &self.image) {
-            self.send_txn_queries(TxnCaller::Suspects(suspects), [query]);
+            self.send_txn_operations(TxnCaller::Suspects(suspects), [query]);
         }
 
         self.drive_share_state();

@@ -12,7 +12,7 @@ use super::idle_fetches::IdleMessage;
 use super::share_state::StateMessage;
 use super::shares::SharePayload;
 use crate::connections::Client;
-use crate::connections::heartbeat_wait::Ending;
+use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::group::query::{GroupQuery, GroupResult};
 use crate::io::{ConnId, Origin, ReplyPart};
 use crate::log_dirs::{PartitionFilter, PreferredLogDir, Replica};
@@ -20,9 +20,12 @@ use crate::metadata::MetadataImage;
 use crate::partition::request::{ReplyTo, RoutedRequest, RoutedResponse};
 use crate::request::Request;
 use crate::store::Chunk;
-use crate::txn::query::{TxnQuery, TxnResult};
+use crate::txn::operation::{TxnOperation, TxnResult};
 use crate::{Broker, ShardId, Storage, api};
 use std::sync::Arc;
+
+/// The name under which [`ShardMessage`] was released with a transaction operation.
+type TxnQuery = TxnOperation;
 
 /// A message from one shard's broker to another's. The host delivers it to [`Broker::handle_message`].
 #[doc(hidden)]
@@ -47,15 +50,15 @@ pub enum ShardMessage<C: Chunk> {
     /// Closes the connection of a request, in place of a response. The reason is logged.
     CloseConnection { origin: Origin, reason: String },
     /// The group coordinator must respond now to the delayed heartbeat of one of the sender's connections.
-    EndHeartbeatWait { conn: ConnId, ending: Ending },
+    EndHeartbeatWait { conn: ConnId, ending: HoldEndReason },
 
     /// A query for the receiver's group coordinator.
     GroupQuery { reply_to: ReplyTo, query: GroupQuery },
     /// The result of a `GroupQuery`.
     GroupResult { reply_to: ReplyTo, result: GroupResult },
-    /// A query for the receiver's transaction coordinator.
+    /// An operation for the receiver's transaction coordinator. It may be a write, such as EndTxn.
     TxnQuery { reply_to: ReplyTo, query: TxnQuery },
-    /// The result of a `TxnQuery`.
+    /// The result of the operation in a `TxnQuery`.
     TxnResult { reply_to: ReplyTo, result: TxnResult },
     /// Operations for the receiver's share coordinator, or their results.
     ShareState(StateMessage),
@@ -109,8 +112,8 @@ impl<S: Storage> Broker<S> {
                 Ok(request) => self.serve_request(&request),
                 Err(error) => self.close_connection(origin, &error),
             },
-            ShardMessage::EndHeartbeatWait { conn, ending } => {
-                self.coordinators.groups.end_hold(self.now, from, conn, ending);
+            ShardMessage::EndHeartbeatWait { conn, ending: reason } => {
+                self.coordinators.groups.end_hold(self.now, from, conn, reason);
                 self.drain_groups();
             }
             ShardMessage::ForwardedResponse { origin, parts } => self.deliver_response(origin, parts),
@@ -139,14 +142,14 @@ impl<S: Storage> Broker<S> {
                     group_responses::respond_to_queries(self, &pending, results);
                 }
             }
-            ShardMessage::TxnQuery { reply_to, query } => {
-                if let Err(code) = self.coordinators.transactions.query(self.now, &self.image, reply_to, query) {
+            ShardMessage::TxnQuery { reply_to, query: operation } => {
+                if let Err(code) = self.coordinators.transactions.submit(self.now, &self.image, reply_to, operation) {
                     self.send_txn_result(reply_to, Err(code));
                 }
             }
             ShardMessage::TxnResult { reply_to, result } => {
-                if let Some((caller, results)) = self.txn_queries.fill(reply_to, result) {
-                    self.complete_txn_queries(caller, &results);
+                if let Some((caller, results)) = self.txn_operations.fill(reply_to, result) {
+                    self.complete_txn_operations(caller, &results);
                 }
             }
             ShardMessage::ShareState(message) => self.handle_state_message(message),

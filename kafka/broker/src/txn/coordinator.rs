@@ -6,11 +6,11 @@
 //! the full state, so a failed write does not invalidate later ones.
 
 use super::decide::{Decision, DecisionContext, decide};
-use super::ending::PendingMarkers;
 use super::limits::{
     DEFER_MS, HELD_MAX, HOLD_MS, ID_BYTES, ID_BYTES_MAX, PARTITION_BYTES, PARTITION_COPY_BYTES, WRITE_WAIT_MS,
 };
-use super::query::{Filter, TxnOutcome, TxnQuery, TxnRequest, TxnResult};
+use super::markers::PendingMarkers;
+use super::operation::{Filter, TxnOperation, TxnOutcome, TxnRequest, TxnResult};
 use super::record;
 use super::settings::TxnSettings;
 use super::state::{State, Transaction, TxnId, assert_transition};
@@ -18,7 +18,7 @@ use crate::Now;
 use crate::controller::producer_ids::Block;
 use crate::coordinator::Load;
 use crate::group::effects::append_error;
-use crate::group::memory::{Charge, LongIds};
+use crate::group::memory::{Charge, LongIdBudget};
 use crate::group::offsets::TopicPartition;
 use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::hash;
@@ -32,7 +32,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 /// An action that the shard performs for the coordinator.
 #[derive(Debug)]
 pub(crate) enum TxnOutput {
-    QueryResult(ReplyTo, TxnResult),
+    OperationResult(ReplyTo, TxnResult),
     /// Append to a partition of `__transaction_state`, then call [`TxnCoordinator::appended`].
     Append {
         partition: i32,
@@ -92,13 +92,19 @@ pub(super) struct Entry {
     _id_charge: Charge,
     charge: Charge,
     /// The partitions' part of `charge`.
-    open_charge: Charge,
+    partition_charge: Charge,
 }
 
 impl Entry {
-    fn new(id: &str, partition: i32, durable: Option<Transaction>, pools: [&Pool; 2], long_ids: &LongIds) -> Box<Self> {
+    fn new(
+        id: &str,
+        partition: i32,
+        durable: Option<Transaction>,
+        pools: [&Pool; 2],
+        long_ids: &LongIdBudget,
+    ) -> Box<Self> {
         let (writes, _id_charge) = (VecDeque::new(), long_ids.charge(id));
-        let [charge, open_charge] = pools.map(|pool| pool.charge(0));
+        let [charge, partition_charge] = pools.map(|pool| pool.charge(0));
         let mut entry = Box::new(Entry {
             partition,
             durable,
@@ -107,7 +113,7 @@ impl Entry {
             pending_markers: None,
             _id_charge,
             charge,
-            open_charge,
+            partition_charge,
         });
         entry.recharge(id);
         entry
@@ -118,8 +124,8 @@ impl Entry {
         let states = self.durable.iter().chain(self.writes.iter().filter_map(|write| write.state.as_ref()));
         let (largest, total) =
             states.map(|it| it.partitions.len()).fold((0, 0), |(largest, total), len| (len.max(largest), total + len));
-        self.open_charge.resize(largest * PARTITION_BYTES + (total - largest) * PARTITION_COPY_BYTES);
-        self.charge.resize(ID_BYTES + id.len() + self.open_charge.bytes());
+        self.partition_charge.resize(largest * PARTITION_BYTES + (total - largest) * PARTITION_COPY_BYTES);
+        self.charge.resize(ID_BYTES + id.len() + self.partition_charge.bytes());
     }
 
     /// The state against which requests are evaluated. It may not be durable yet.
@@ -134,7 +140,7 @@ impl Entry {
 
 /// A request, with the time until which it may wait for the previous transaction to complete, or for producer ids.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct PendingTxnRequest {
     pub(super) reply_to: ReplyTo,
     request: TxnRequest,
     pub(super) until_ms: u64,
@@ -143,8 +149,8 @@ pub(super) struct Held {
 /// The transaction coordinator of one shard.
 ///
 /// Load each partition that the shard leads with [`TxnCoordinator::begin_load`], `replay` and `finish_load`. Then, in
-/// each turn of the event loop, pass in queries, call [`TxnCoordinator::handle_timers`] if
-/// [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`]. Every query gets exactly one
+/// each turn of the event loop, pass in operations, call [`TxnCoordinator::handle_timers`] if
+/// [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`]. Every operation gets exactly one
 /// result.
 #[derive(Debug, Default)]
 pub(crate) struct TxnCoordinator {
@@ -156,19 +162,21 @@ pub(crate) struct TxnCoordinator {
     pub(super) partitions: BTreeMap<i32, Load>,
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
-    pub(super) long_ids: LongIds,
+    pub(super) long_ids: LongIdBudget,
     /// The shard's share of `transaction.state.bytes.max`.
     pub(crate) memory: Pool,
     /// Counts the partitions' part of `memory`.
-    pub(super) open_memory: Pool,
+    pub(super) partition_memory: Pool,
     /// The waiting requests of each id, in order of arrival.
-    pub(super) held: BTreeMap<TxnId, VecDeque<Held>>,
+    pub(super) held: BTreeMap<TxnId, VecDeque<PendingTxnRequest>>,
     /// The deadline of each held request, in monotonic milliseconds.
     pub(super) hold_timers: BTreeSet<(u64, TxnId)>,
     /// When each id's failed markers or completion are retried, in monotonic milliseconds.
     pub(super) retry_timers: BTreeSet<(u64, TxnId)>,
-    /// The next scan for timed-out transactions, and the next for expired ids, in monotonic milliseconds.
-    pub(super) sweeps_ms: (u64, u64),
+    /// The next scan for timed-out transactions, in monotonic milliseconds.
+    pub(super) next_abort_scan_ms: u64,
+    /// The next scan for expired ids, in monotonic milliseconds.
+    pub(super) next_expiration_scan_ms: u64,
     /// The producer ids that are left to assign.
     pub(crate) producer_ids: Block,
     /// A request for a block of producer ids is in flight.
@@ -214,7 +222,7 @@ impl TxnCoordinator {
                     Some((id, None)) => drop(self.entries.remove(&id)),
                     Some((id, durable)) => {
                         let entry =
-                            Entry::new(&id, partition, durable, [&self.memory, &self.open_memory], &self.long_ids);
+                            Entry::new(&id, partition, durable, [&self.memory, &self.partition_memory], &self.long_ids);
                         self.entries.insert(id, entry);
                     }
                     None => {}
@@ -260,7 +268,7 @@ impl TxnCoordinator {
         let unloaded = self.ids_where(|_, entry| entry.partition == partition);
         let unloaded = unloaded.iter().filter_map(|id| self.entries.remove(id));
         for (reply_to, _) in unloaded.flat_map(|entry| entry.writes).flat_map(|write| write.responses) {
-            self.outputs.push_back(TxnOutput::QueryResult(reply_to, Err(ErrorCode::NotCoordinator)));
+            self.outputs.push_back(TxnOutput::OperationResult(reply_to, Err(ErrorCode::NotCoordinator)));
         }
 
         // A request that waits for producer ids may have no entry, so held requests are found by their ids.
@@ -281,17 +289,17 @@ impl TxnCoordinator {
         load.check().map(|()| partition)
     }
 
-    /// Handles a query. Its result comes as [`TxnOutput::QueryResult`].
-    pub(crate) fn handle_query(&mut self, now: Now, reply_to: ReplyTo, query: TxnQuery) {
+    /// Handles an operation. Its result comes as [`TxnOutput::OperationResult`].
+    pub(crate) fn handle_operation(&mut self, now: Now, reply_to: ReplyTo, operation: TxnOperation) {
         self.now = now;
-        let response = match query {
-            TxnQuery::Request(id, _) | TxnQuery::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
+        let response = match operation {
+            TxnOperation::Request(id, _) | TxnOperation::Describe(id) if id.is_empty() || id.len() > ID_BYTES_MAX => {
                 Err(ErrorCode::InvalidRequest)
             }
-            TxnQuery::Request(id, request) => {
-                return self.serve(&id, Held { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
+            TxnOperation::Request(id, request) => {
+                return self.serve(&id, PendingTxnRequest { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
             }
-            TxnQuery::Describe(id) => self.partition_for(&id).and_then(|_| {
+            TxnOperation::Describe(id) => self.partition_for(&id).and_then(|_| {
                 let txn = self.entries.get(&id).and_then(|entry| match (&entry.durable, &entry.pending_markers) {
                     // As in Kafka, a prepared transaction lists only the partitions that still need a marker.
                     (Some(prepared), Some(pending_markers)) => {
@@ -301,9 +309,9 @@ impl TxnCoordinator {
                 });
                 txn.map(|txn| TxnOutcome::Transactions(vec![(id, txn)])).ok_or(ErrorCode::TransactionalIdNotFound)
             }),
-            TxnQuery::List(filter) => self.list(&filter),
+            TxnOperation::List(filter) => self.list(&filter),
         };
-        self.outputs.push_back(TxnOutput::QueryResult(reply_to, response));
+        self.outputs.push_back(TxnOutput::OperationResult(reply_to, response));
     }
 
     fn list(&self, filter: &Filter) -> TxnResult {
@@ -322,9 +330,9 @@ impl TxnCoordinator {
 
     /// Evaluates a request against the id's newest state. The request then fails, is held, or gets its response once
     /// that state is durable.
-    fn serve(&mut self, id: &TxnId, pending: Held) {
+    fn serve(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         if let Err(code) = self.partition_for(id).and_then(|_| self.admit(id, &pending.request)) {
-            return self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, Err(code)));
+            return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, Err(code)));
         }
 
         // Fail fast while the id's oldest append has timed out: any response would have to wait behind it.
@@ -333,7 +341,7 @@ impl TxnCoordinator {
         if oldest.is_some_and(|token| !self.append_deadlines.contains_key(&token)) {
             return self
                 .outputs
-                .push_back(TxnOutput::QueryResult(pending.reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
+                .push_back(TxnOutput::OperationResult(pending.reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
         }
 
         // The next transaction must not begin until every partition has the previous one's marker.
@@ -355,9 +363,13 @@ impl TxnCoordinator {
                 // coordinator. Rewriting the record proves leadership, because a zombie cannot commit it. Two responses
                 // are exempt: that a partition is in the ongoing transaction, which is too frequent, and an invalid
                 // timeout, which does not depend on the state.
-                let is_routine = matches!(&response, Ok(TxnOutcome::Missing(missing)) if missing.is_empty())
+                let skips_leadership_check = matches!(response, Ok(TxnOutcome::Added))
+                    || matches!(&response, Ok(TxnOutcome::Verified { missing }) if missing.is_empty())
                     || response == Err(ErrorCode::InvalidTransactionTimeout);
-                if self.settings.may_be_zombie && !is_routine && !marks::planted!("coordinator: refuse from memory") {
+                if self.settings.may_be_zombie
+                    && !skips_leadership_check
+                    && !marks::planted!("coordinator: refuse from memory")
+                {
                     self.write(id, txn.cloned());
                 }
                 response
@@ -372,7 +384,7 @@ impl TxnCoordinator {
                     let consequence = "a transaction waits to add partitions";
                     self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, consequence);
                     let refusal = Err(ErrorCode::CoordinatorNotAvailable);
-                    return self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, refusal));
+                    return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, refusal));
                 }
                 self.write(id, Some(next));
                 Ok(outcome)
@@ -398,17 +410,17 @@ impl TxnCoordinator {
                 }
                 write.responses.push((pending.reply_to, response))
             }
-            _ => self.outputs.push_back(TxnOutput::QueryResult(pending.reply_to, response)),
+            _ => self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, response)),
         }
     }
 
     /// Makes a request wait, or fails it if too many wait for this id.
-    fn hold(&mut self, id: &TxnId, pending: Held) {
+    fn hold(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         let held = self.held.entry(id.clone()).or_default();
         if held.len() >= HELD_MAX {
             return self
                 .outputs
-                .push_back(TxnOutput::QueryResult(pending.reply_to, Err(ErrorCode::ConcurrentTransactions)));
+                .push_back(TxnOutput::OperationResult(pending.reply_to, Err(ErrorCode::ConcurrentTransactions)));
         }
         self.hold_timers.insert((pending.until_ms, id.clone()));
         held.push_back(pending);
@@ -423,10 +435,10 @@ impl TxnCoordinator {
 
     fn fail_held(&mut self, id: &TxnId, code: ErrorCode) {
         let held = self.take_held(id);
-        self.outputs.extend(held.into_iter().map(|pending| TxnOutput::QueryResult(pending.reply_to, Err(code))));
+        self.outputs.extend(held.into_iter().map(|pending| TxnOutput::OperationResult(pending.reply_to, Err(code))));
     }
 
-    fn take_held(&mut self, id: &TxnId) -> VecDeque<Held> {
+    fn take_held(&mut self, id: &TxnId) -> VecDeque<PendingTxnRequest> {
         let held = self.held.remove(id).unwrap_or_default();
         for pending in &held {
             self.hold_timers.remove(&(pending.until_ms, id.clone()));
@@ -474,7 +486,7 @@ impl TxnCoordinator {
         let entry = self
             .entries
             .entry(id.clone())
-            .or_insert_with(|| Entry::new(id, partition, None, [&self.memory, &self.open_memory], &self.long_ids));
+            .or_insert_with(|| Entry::new(id, partition, None, [&self.memory, &self.partition_memory], &self.long_ids));
         assert_transition(entry.newest(), state.as_ref());
 
         // The timeout runs from the transaction's first partition. Adding more does not extend it.
@@ -531,7 +543,7 @@ impl TxnCoordinator {
             for (reply_to, _) in
                 entry.into_iter().flat_map(|entry| &mut entry.writes).flat_map(|write| write.responses.drain(..))
             {
-                self.outputs.push_back(TxnOutput::QueryResult(reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
+                self.outputs.push_back(TxnOutput::OperationResult(reply_to, Err(ErrorCode::CoordinatorNotAvailable)));
             }
         }
     }
@@ -551,7 +563,9 @@ impl TxnCoordinator {
         // If this is a prepare record, EndTxn gets its response here, before any marker is sent.
         let result = result.map_err(|code| append_error(code, ErrorCode::CoordinatorNotAvailable));
         self.outputs.extend(
-            responses.into_iter().map(|(reply_to, response)| TxnOutput::QueryResult(reply_to, result.and(response))),
+            responses
+                .into_iter()
+                .map(|(reply_to, response)| TxnOutput::OperationResult(reply_to, result.and(response))),
         );
         if result.is_ok() {
             (entry.durable, entry.pending_markers) = (state, None);
@@ -602,12 +616,12 @@ mod tests {
             let (mut it, now) = (loaded(), Now::default());
             it.settings.may_be_zombie = true;
             let end = TxnRequest::End { producer: (7, 0), is_commit: true, version: 2 };
-            it.handle_query(now, REPLY_TO, TxnQuery::Request("id".into(), end));
+            it.handle_operation(now, REPLY_TO, TxnOperation::Request("id".into(), end));
             let Some(TxnOutput::Append { token, .. }) = it.poll() else { panic!("it responded without writing") };
             assert!(it.poll().is_none());
             it.appended(now, token, appended);
             assert!(
-                matches!(it.poll(), Some(TxnOutput::QueryResult(_, Err(code))) if code == expected),
+                matches!(it.poll(), Some(TxnOutput::OperationResult(_, Err(code))) if code == expected),
                 "{appended:?}"
             );
         }
@@ -618,12 +632,12 @@ mod tests {
         let (mut it, now) = (loaded(), Now::default());
         let init = |it: &mut TxnCoordinator, id: &str| {
             it.producer_ids = Block::starting(0);
-            let request = TxnQuery::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
-            it.handle_query(now, REPLY_TO, request);
+            let request = TxnOperation::Request(id.into(), TxnRequest::Init { timeout_ms: 1_000, current: None });
+            it.handle_operation(now, REPLY_TO, request);
             loop {
                 match it.poll() {
                     Some(TxnOutput::Append { token, .. }) => it.appended(now, token, Ok(())),
-                    Some(TxnOutput::QueryResult(_, response)) => return response.err(),
+                    Some(TxnOutput::OperationResult(_, response)) => return response.err(),
                     other => panic!("{other:?}"),
                 }
             }
@@ -655,7 +669,7 @@ mod tests {
                         it.handle_marker_result(now, &id, markers.round, &topic_partition, Ok(()))
                     }
                     TxnOutput::RequestProducerIds => _ = it.handle_producer_id_block(now, Some(Block::starting(0))),
-                    TxnOutput::QueryResult(_, response) => assert!(response.is_ok(), "{response:?}"),
+                    TxnOutput::OperationResult(_, response) => assert!(response.is_ok(), "{response:?}"),
                 }
             }
             records
@@ -664,7 +678,7 @@ mod tests {
             |epoch| TxnRequest::Add { producer: (0, epoch), partitions: vec![topic_partition.clone()], version: 2 };
         let end = |epoch| TxnRequest::End { producer: (0, epoch), is_commit: true, version: 2 };
         for request in [TxnRequest::Init { timeout_ms: 1_000, current: None }, add(0), end(0), add(1), end(1)] {
-            it.handle_query(now, REPLY_TO, TxnQuery::Request(id.clone(), request));
+            it.handle_operation(now, REPLY_TO, TxnOperation::Request(id.clone(), request));
             assert_eq!(drain_outputs(&mut it, now), 1);
         }
         let later = Now { mono_ms: DEFER_MS, ..now };

@@ -3,24 +3,29 @@
 //!
 //! A commit takes these steps:
 //!
-//! 1. EndTxn arrives as a [`query`], which [`service`] passes to the [`coordinator`].
+//! 1. EndTxn arrives as an [`operation`], which [`service`] passes to the [`coordinator`].
 //! 2. [`decide`] validates it against the transactional id's [`state`], and returns the next state, `PrepareCommit`.
 //! 3. The coordinator appends that as a [`record`], and responds once it is durable. The transaction is now committed.
-//! 4. [`ending`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
+//! 4. [`markers`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
 //!    appends the marker in `partition/produce/txn_markers.rs`, and responds once the high watermark has passed it.
 //! 5. When every partition has responded, the coordinator appends `CompleteCommit`, and the next transaction may begin.
+//!
+//! `serve/transactions.rs` connects the coordinator to the rest of the broker. The result of step 3 returns to the
+//! client's shard as `ShardMessage::TxnResult` (`serve/shard_message.rs`). In step 4, a local partition's result
+//! returns through `handle_partition_response` (`serve/pending_requests.rs`).
 
 pub(crate) mod coordinator;
 mod decide;
-mod ending;
 pub(crate) mod limits;
+mod markers;
 mod memory;
-pub(crate) mod query;
+pub(crate) mod operation;
 pub(crate) mod record;
 pub(crate) mod remote;
 pub(crate) mod service;
 pub(crate) mod settings;
 pub(crate) mod state;
+mod timers;
 
 #[doc(hidden)]
 pub use crate::compat::in_txn::*;

@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat, the only membership request of the consumer protocol. A member uses it to join, change its
 //! subscription, acknowledge revocations, keep its session alive and leave. The rebalance that it drives is in
-//! `advance`.
+//! `rebalance`.
 
 use super::describe::TYPE;
 use super::member::{MemberMetadata, sorted_names};
@@ -11,9 +11,9 @@ use super::pattern::Pattern;
 use super::records::{self, assignment_epoch, group_epoch};
 use super::state::ConsumerGroup;
 use crate::Now;
-use crate::client::HeartbeatWait;
-use crate::group::coordinator::Coordinator;
-use crate::group::effects::{Effects, Reply};
+use crate::client::HeartbeatHold;
+use crate::group::coordinator::GroupCoordinator;
+use crate::group::effects::{GroupContext, Reply};
 use crate::group::hold::HeldHeartbeat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::PATTERNS_MAX;
@@ -33,7 +33,7 @@ pub(crate) struct ConsumerHeartbeat {
     /// The API version of the request.
     pub(crate) version: i16,
     /// Whether the client tolerates a held response.
-    pub(crate) heartbeat_wait: HeartbeatWait,
+    pub(crate) heartbeat_hold: HeartbeatHold,
     /// The client id in the request header.
     pub(crate) client_id: Arc<str>,
     /// The client's address, formatted as Java prints it.
@@ -53,7 +53,7 @@ pub(crate) struct ConsumerHeartbeat {
     /// How long the member may take to revoke partitions, or -1 if unchanged.
     pub(crate) rebalance_timeout_ms: i32,
     /// The topics that the member subscribes to by name.
-    pub(crate) names: Option<Vec<Arc<str>>>,
+    pub(crate) subscribed_topic_names: Option<Vec<Arc<str>>>,
     /// The regular expression that the member subscribes to.
     pub(crate) regex: Option<Arc<str>>,
     /// The server-side assignor that the member prefers.
@@ -76,7 +76,7 @@ pub(crate) struct HeartbeatReply {
 }
 
 impl ConsumerHeartbeat {
-    fn check(&self, effects: &Effects) -> Result<(), GroupError> {
+    fn check(&self, cx: &GroupContext) -> Result<(), GroupError> {
         self.check_texts()?;
         match self.epoch {
             JOIN_EPOCH => self.check_join()?,
@@ -86,7 +86,7 @@ impl ConsumerHeartbeat {
             STATIC_LEAVE_EPOCH | LEAVE_EPOCH | 1.. => {}
             _ => return Err(GroupError::invalid("MemberEpoch is invalid.")),
         }
-        let settings = &effects.settings.consumer;
+        let settings = &cx.settings.consumer;
         if let Some(name) = &self.assignor
             && !settings.assignors.iter().any(|known| known.name() == &**name)
         {
@@ -109,7 +109,7 @@ impl ConsumerHeartbeat {
         }
         modern::check_not_blank(&[("InstanceId", instance), ("RackId", rack)])?;
         modern::check_id_lengths([group, member, &*self.client_id].into_iter().chain(instance).chain(rack))?;
-        modern::check_id_lengths(self.names.iter().flatten().map(|name| &**name))
+        modern::check_id_lengths(self.subscribed_topic_names.iter().flatten().map(|name| &**name))
     }
 
     fn check_join(&self) -> Result<(), GroupError> {
@@ -118,7 +118,7 @@ impl ConsumerHeartbeat {
             invalid("RebalanceTimeoutMs must be provided in first request.")
         } else if self.owned.as_ref().is_none_or(|owned| !owned.is_empty()) {
             invalid("TopicPartitions must be empty when (re-)joining.")
-        } else if self.names.is_none() && self.regex.is_none() {
+        } else if self.subscribed_topic_names.is_none() && self.regex.is_none() {
             invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
         } else {
             Ok(())
@@ -136,9 +136,9 @@ impl ConsumerHeartbeat {
             rack: reported_or_previous(self.rack.as_deref(), &before.rack),
             client_id: keep(&self.client_id, &before.client_id),
             client_host: keep(&self.client_host, &before.client_host),
-            names: match &self.names {
+            subscribed_topic_names: match &self.subscribed_topic_names {
                 Some(names) => sorted_names(names.iter().map(|name| &**name)),
-                None => before.names.clone(),
+                None => before.subscribed_topic_names.clone(),
             },
             regex: reported_or_previous(self.regex.as_deref(), &before.regex),
             rebalance_timeout_ms: match self.rebalance_timeout_ms {
@@ -152,7 +152,10 @@ impl ConsumerHeartbeat {
 
     /// Whether it may add to the [`MemberMetadata::bytes`] of a member. Only a join can bring a new instance id.
     fn may_grow(&self, before: &MemberMetadata) -> bool {
-        self.names.is_some() || self.regex.is_some() || self.rack.is_some() || self.client_id != before.client_id
+        self.subscribed_topic_names.is_some()
+            || self.regex.is_some()
+            || self.rack.is_some()
+            || self.client_id != before.client_id
     }
 
     /// A copy without the subscription and the owned partitions, to keep in memory while the heartbeat is held.
@@ -164,7 +167,7 @@ impl ConsumerHeartbeat {
             client_id: self.client_id.clone(),
             client_host: self.client_host.clone(),
             principal: None,
-            names: None,
+            subscribed_topic_names: None,
             regex: None,
             owned: None,
             assignor: None,
@@ -176,19 +179,19 @@ impl ConsumerHeartbeat {
     /// Whether the request has all fields. A client sends such a request when it joins or may have missed a response,
     /// so it gets its whole assignment back.
     fn is_full(&self) -> bool {
-        let subscribes = self.names.is_some() || self.regex.is_some();
+        let subscribes = self.subscribed_topic_names.is_some() || self.regex.is_some();
         self.epoch == JOIN_EPOCH || (self.rebalance_timeout_ms != -1 && subscribes && self.owned.is_some())
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Handles ConsumerGroupHeartbeat. The response waits until any change is durable.
     pub(crate) fn consumer_heartbeat(&mut self, now: Now, to: RequestTicket, mut request: ConsumerHeartbeat) {
-        self.fx.now = now;
-        let checked = request.check(&self.fx).and_then(|()| Ok(self.check_active(&request.group)?));
+        self.cx.now = now;
+        let checked = request.check(&self.cx).and_then(|()| Ok(self.check_active(&request.group)?));
         let checked = checked.and_then(|()| self.check_member_memory(&request));
         if checked.is_ok() && request.member.as_str().is_empty() {
-            request.member = self.fx.ids.next_bare();
+            request.member = self.cx.ids.next_uuid();
         }
         let outcome = checked.and_then(|()| match request.epoch {
             JOIN_EPOCH => self.consumer_join(to, &request),
@@ -196,7 +199,7 @@ impl Coordinator {
             _ => self.consumer_regular_heartbeat(to, &request),
         });
         if let Err(refused) = outcome {
-            self.fx.reply(to, Reply::ConsumerHeartbeat(Err(refused)));
+            self.cx.reply(to, Reply::ConsumerHeartbeat(Err(refused)));
         }
     }
 
@@ -213,13 +216,13 @@ impl Coordinator {
             return Ok(());
         }
         let metadata = request.metadata(before.map(|member| &member.metadata));
-        modern::check_member_record(&self.fx, &records::member(&request.group, id, &metadata))?;
-        self.fx.check_memory(
+        modern::check_member_record(&self.cx, &records::member(&request.group, id, &metadata))?;
+        self.cx.check_memory(
             &request.group,
             metadata.bytes(id),
             group.and_then(|group| group.charge_of(id, instance)),
         )?;
-        memory::check_subscription(&mut self.fx, &request.group, state, &metadata, request.principal.as_deref())
+        memory::check_subscription(&mut self.cx, &request.group, state, &metadata, request.principal.as_deref())
     }
 
     /// Handles a heartbeat of a current member.
@@ -231,7 +234,7 @@ impl Coordinator {
         let member = state.find(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
-        let mut step = Step::new(&mut self.fx, id);
+        let mut step = Step::new(&mut self.cx, id);
         let reply = state.heartbeat(&mut step, request);
         let records = step.records;
 
@@ -247,14 +250,14 @@ impl Coordinator {
             self.holds.mark_changed(&request.group);
         }
         let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        find_group(&mut self.groups, &request.group)?.store(&mut self.fx, records, Some(deferred));
+        find_group(&mut self.groups, &request.group)?.store(&mut self.cx, records, Some(deferred));
         Ok(())
     }
 
     /// Handles a join. It creates the group if necessary, or converts a classic one.
     fn consumer_join(&mut self, to: RequestTicket, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
         self.check_room_for_group(&request.group)?;
-        let members_max = self.fx.settings.consumer.members_max;
+        let members_max = self.cx.settings.consumer.members_max;
         let check = |state: &ConsumerGroup| state.check_join(request, members_max);
         let group = self.groups.get(&request.group);
         let is_convertible = group.is_none_or(Group::is_convertible);
@@ -266,7 +269,7 @@ impl Coordinator {
             let state = ConsumerGroup::initial();
             (check(&state)?, self.convert(&request.group, Box::new(state)))
         } else if let Some(classic) = group.and_then(Group::classic) {
-            let state = classic.upgraded(&mut self.fx)?;
+            let state = classic.upgraded(&mut self.cx)?;
             (check(&state)?, self.upgrade(&request.group, state))
         } else {
             return Err(GroupError::other_type(&request.group, TYPE));
@@ -275,7 +278,7 @@ impl Coordinator {
         // The members' timers share the group's own copy of its id.
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
-        let mut step = Step { fx: &mut self.fx, group: id, records };
+        let mut step = Step { cx: &mut self.cx, group: id, records };
 
         // A static member that returns inherits its assignment, so that its restart needs no rebalance.
         match joining {
@@ -290,7 +293,7 @@ impl Coordinator {
             records.extend([group_epoch(id, state), assignment_epoch(id, state)]);
         }
         self.holds.mark_changed(&request.group);
-        group.store(&mut self.fx, records, Some(DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
+        group.store(&mut self.cx, records, Some(DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) }));
         Ok(())
     }
 
@@ -303,21 +306,21 @@ impl Coordinator {
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
         let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        let mut step = Step::new(&mut self.fx, id);
+        let mut step = Step::new(&mut self.cx, id);
         if request.epoch == STATIC_LEAVE_EPOCH {
             state.leave_static(&mut step, &request.member);
             let records = step.records;
-            group.store(&mut self.fx, records, Some(deferred));
+            group.store(&mut self.cx, records, Some(deferred));
         } else {
             state.fence(&mut step, &request.member);
             let records = step.records;
-            group.store_and_maybe_downgrade(&mut self.fx, records, Some(deferred));
+            group.store_and_maybe_downgrade(&mut self.cx, records, Some(deferred));
         }
         Ok(())
     }
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// Advances a member whose heartbeat is being held, and adds the resulting records to `records`. Returns its
     /// response, or `None` if nothing has changed.
     pub(crate) fn recheck_consumer_heartbeat(
@@ -330,19 +333,19 @@ impl Coordinator {
         let (id, state) = group.as_consumer_mut()?;
         let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
-        let mut step = Step::new(&mut self.fx, id);
-        let assignment_changed = state.advance(&mut step, &waiting.member, false, None);
+        let mut step = Step::new(&mut self.cx, id);
+        let assignment_changed = state.update_target_and_reconcile(&mut step, &waiting.member, false, None);
         if step.records.is_empty() {
             return Ok(None);
         }
         records.append(&mut step.records);
-        Ok(Some(state.reply(&self.fx, id, &waiting.member, assignment_changed)))
+        Ok(Some(state.reply(&self.cx, id, &waiting.member, assignment_changed)))
     }
 
     /// The response to a held heartbeat for which nothing has changed.
     pub(crate) fn unchanged_reply(&self, waiting: &ConsumerHeartbeat) -> HeartbeatReply {
         let state = self.groups.get(&waiting.group).and_then(Group::consumer);
-        let interval_ms = state.map_or(0, |state| state.interval_ms(&self.fx, &waiting.group, &waiting.member));
+        let interval_ms = state.map_or(0, |state| state.interval_ms(&self.cx, &waiting.group, &waiting.member));
         HeartbeatReply {
             member: waiting.member.clone(),
             epoch: waiting.epoch,
@@ -385,21 +388,21 @@ impl ConsumerGroup {
         let owned = request.owned.as_ref().filter(|_| is_current);
         let metadata = request.metadata(before.map(|member| &member.metadata));
         let subscription_changed = self.update(step, id, metadata);
-        let assignment_changed = self.advance(step, id, subscription_changed, owned);
-        self.restart_session(step.fx, step.group, id);
-        self.reply(step.fx, step.group, id, assignment_changed || request.is_full())
+        let assignment_changed = self.update_target_and_reconcile(step, id, subscription_changed, owned);
+        self.restart_session(step.cx, step.group, id);
+        self.reply(step.cx, step.group, id, assignment_changed || request.is_full())
     }
 
     /// The member's heartbeat interval. It is shorter while the member waits for others to revoke its partitions.
-    pub(crate) fn interval_ms(&self, fx: &Effects, group: &GroupId, id: &MemberId) -> u64 {
-        let interval_ms = fx.group_number(group, "consumer.heartbeat.interval.ms");
+    pub(crate) fn interval_ms(&self, cx: &GroupContext, group: &GroupId, id: &MemberId) -> u64 {
+        let interval_ms = cx.group_config_u64(group, "consumer.heartbeat.interval.ms");
         let awaits_others = self.members.get(id).is_some_and(|member| member.state == MemberState::Unreleased);
-        if awaits_others { interval_ms.min(fx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
+        if awaits_others { interval_ms.min(cx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }
 
     /// Builds the response, with the member's whole assignment if `sends_assignment` is set.
-    fn reply(&self, fx: &Effects, group: &GroupId, id: &MemberId, sends_assignment: bool) -> HeartbeatReply {
-        let interval_ms = self.interval_ms(fx, group, id);
+    fn reply(&self, cx: &GroupContext, group: &GroupId, id: &MemberId, sends_assignment: bool) -> HeartbeatReply {
+        let interval_ms = self.interval_ms(cx, group, id);
         let member = self.members.get(id);
         HeartbeatReply {
             member: id.clone(),

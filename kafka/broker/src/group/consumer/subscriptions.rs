@@ -40,6 +40,7 @@ pub(super) fn matching_topics(
         return None;
     }
     let is_wanted = |name: &&Arc<str>| pattern.matches(name) && access.is_none_or(|it| it.topic_name(name).is_ok());
+    // Shadow topics replicate another region's internal topics, and only a failover reads them.
     let names = image.topics().filter(|topic| !topic.is_shadow()).map(|topic| &topic.name);
     Some(names.filter(is_wanted).cloned().collect_set())
 }
@@ -48,9 +49,9 @@ impl ConsumerGroup {
     /// Checks the regular expressions and topics again if anything may have changed. Returns whether the subscribed
     /// topics did.
     pub(super) fn refresh_topics(&mut self, step: &mut Step<'_>, subscription_changed: bool) -> bool {
-        let topics_changed = self.topics_seen != step.fx.topics_changes;
-        let since_ms = step.fx.now.mono_ms.saturating_sub(self.matched_ms);
-        let is_old = since_ms >= step.fx.settings.consumer.regex_refresh_interval_ms;
+        let topics_changed = self.checked_topics_version != step.cx.topics_version;
+        let since_ms = step.cx.now.mono_ms.saturating_sub(self.matched_ms);
+        let is_old = since_ms >= step.cx.settings.consumer.regex_refresh_interval_ms;
 
         // Matching scans all topics, so a burst of topic changes must not trigger it for each one.
         let should_rematch =
@@ -63,16 +64,16 @@ impl ConsumerGroup {
 
         // If matching was put off, the change stays unseen, so that a later heartbeat comes back to it.
         if self.patterns.is_empty() || should_rematch {
-            self.topics_seen = step.fx.topics_changes;
+            self.checked_topics_version = step.cx.topics_version;
         }
-        let hash = hash_topics(&step.fx.image, self.topic_names());
-        std::mem::replace(&mut self.topics_hash, hash) != hash || matches_changed
+        let hash = hash_topics(&step.cx.image, self.topic_names());
+        std::mem::replace(&mut self.metadata_hash, hash) != hash || matches_changed
     }
 
     /// Returns whether any pattern matches other topics than before.
     fn match_all(&mut self, step: &mut Step<'_>) -> bool {
         let written = step.records.len();
-        self.matched_ms = step.fx.now.mono_ms;
+        self.matched_ms = step.cx.now.mono_ms;
         for text in self.patterns.keys().cloned().collect::<Vec<_>>() {
             self.match_one(step, &text);
         }
@@ -86,20 +87,20 @@ impl ConsumerGroup {
             tracing::warn!(group = %step.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
             return;
         };
-        let Some(topics) = matching_topics(&step.fx.image, &pattern, self.principal.as_deref()) else { return };
+        let Some(topics) = matching_topics(&step.cx.image, &pattern, self.principal.as_deref()) else { return };
         let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
-        if !step.fx.memory.pool.has_reserve(more * MATCHED_TOPIC_BYTES) {
+        if !step.cx.memory.pool.fits_hard_limit(more * MATCHED_TOPIC_BYTES) {
             let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
-            return step.fx.memory.pool.warn(step.fx.now.mono_ms, MemoryLimit::Members, consequence);
+            return step.cx.memory.pool.warn(step.cx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
-        let (version, matched_wall_ms) = (step.fx.image.version(), step.fx.now.wall_ms);
+        let (version, matched_wall_ms) = (step.cx.image.version(), step.cx.now.wall_ms);
         let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {
             step.records.push(records::pattern(step.group, text, &resolved));
             self.patterns.insert(text.clone(), resolved);
-            self.recharge(&step.fx.memory);
+            self.recharge(&step.cx.memory);
         }
     }
 
@@ -129,14 +130,14 @@ impl ConsumerGroup {
     /// Whether a member subscribes to the topic, by name or by pattern.
     pub(super) fn subscribes(&self, metadata: &MemberMetadata, topic: &str) -> bool {
         let matched = metadata.pattern().and_then(|text| self.patterns.get(text));
-        metadata.names.binary_search_by(|name| (**name).cmp(topic)).is_ok()
+        metadata.subscribed_topic_names.binary_search_by(|name| (**name).cmp(topic)).is_ok()
             || matched.is_some_and(|resolved| resolved.topics.contains(topic))
     }
 
     /// The names of all subscribed topics.
     pub(super) fn topic_names(&self) -> BTreeSet<&str> {
         let matched = self.patterns.values().flat_map(|resolved| resolved.topics.iter());
-        self.names.keys().chain(matched).map(|name| &**name).collect_set()
+        self.subscribed_topic_names.keys().chain(matched).map(|name| &**name).collect_set()
     }
 
     /// The ids of the reserved topics that each member subscribes to; equal subscriptions share them.
@@ -151,7 +152,7 @@ impl ConsumerGroup {
         };
         let mut topics = Vec::with_capacity(self.members.len());
         for metadata in self.members.values().map(|member| &member.metadata) {
-            let key: Key<'_> = (&metadata.names, metadata.pattern());
+            let key: Key<'_> = (&metadata.subscribed_topic_names, metadata.pattern());
             topics.push(known.entry(key).or_insert_with(|| ids(&key)).clone());
         }
         topics

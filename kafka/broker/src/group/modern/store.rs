@@ -7,7 +7,7 @@
 use super::{ModernGroup, Step};
 use crate::group::classic::join::JoinReply;
 use crate::group::classic::sync::SyncReply;
-use crate::group::effects::{Continuation, Effects, Reply, append_error};
+use crate::group::effects::{Continuation, GroupContext, Reply, append_error};
 use crate::group::ids::{AppendToken, GroupId, MemberId, RequestTicket};
 use crate::group::records::{GroupRecord, batches};
 use crate::group::state::{Group, GroupKind};
@@ -25,12 +25,12 @@ pub(crate) struct DeferredReply {
 
 impl DeferredReply {
     /// Sends the response, or an error if the append has failed.
-    pub(crate) fn complete(self, fx: &mut Effects, result: Result<(), ErrorCode>) {
+    pub(crate) fn complete(self, cx: &mut GroupContext, result: Result<(), ErrorCode>) {
         let reply = match result {
             Ok(()) => self.reply,
             Err(error) => failed(self.reply, append_error(error, ErrorCode::UnknownServerError)),
         };
-        fx.reply(self.to, reply);
+        cx.reply(self.to, reply);
     }
 }
 
@@ -49,7 +49,7 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
 
 /// Tracks how far the log has caught up with a group's state in memory.
 #[derive(Debug, Default)]
-pub(crate) struct Journal {
+pub(crate) struct PersistenceState {
     /// An append failed: the next step writes the whole group.
     needs_snapshot: bool,
     /// Removed members whose tombstones are not known to be durable.
@@ -57,7 +57,7 @@ pub(crate) struct Journal {
     last_append: Option<AppendToken>,
 }
 
-impl Journal {
+impl PersistenceState {
     /// A member was removed. Its tombstones are written again if an append fails.
     pub(crate) fn note_removed(&mut self, id: &MemberId) {
         self.removed_members.insert(id.clone());
@@ -80,7 +80,7 @@ impl dyn ModernGroup {
     /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such
     /// members.
     fn missed_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let removed_members = self.journal().removed_members.clone();
+        let removed_members = self.persistence().removed_members.clone();
         removed_members
             .iter()
             .filter(|id| !self.has_member(id))
@@ -90,7 +90,7 @@ impl dyn ModernGroup {
 
     /// All tombstones that are needed to delete or convert the group.
     pub(crate) fn all_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let mut records = if self.journal().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
+        let mut records = if self.persistence().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
         records.extend(self.tombstones(group));
         records
     }
@@ -98,66 +98,71 @@ impl dyn ModernGroup {
 
 impl Group {
     /// Fences a member whose session or rebalance timeout has expired.
-    pub(crate) fn on_member_timeout(&mut self, fx: &mut Effects, id: &MemberId, why: &'static str) {
+    pub(crate) fn on_member_timeout(&mut self, cx: &mut GroupContext, id: &MemberId, why: &'static str) {
         let GroupKind::Modern(state) = &mut self.kind else { return };
         if !state.has_member(id) {
             return;
         }
 
         tracing::info!(group = %self.id, member = %id, why, "member fenced");
-        let mut step = Step::new(fx, &self.id);
+        let mut step = Step::new(cx, &self.id);
         state.fence(&mut step, id);
         let records = step.records;
-        self.store_and_maybe_downgrade(fx, records, None);
+        self.store_and_maybe_downgrade(cx, records, None);
     }
 
     /// `Timer::Assign` has fired.
-    pub(crate) fn on_assignment_due(&mut self, fx: &mut Effects) {
+    pub(crate) fn on_assignment_due(&mut self, cx: &mut GroupContext) {
         let GroupKind::Modern(state) = &mut self.kind else { return };
-        let mut step = Step::new(fx, &self.id);
+        let mut step = Step::new(cx, &self.id);
         state.assign_if_due(&mut step);
         let records = step.records;
-        self.store(fx, records, None);
+        self.store(cx, records, None);
     }
 
     /// Appends the group's records, and sends the response once they are durable. Without records, the response still
     /// waits for the group's last append.
-    pub(crate) fn store(&mut self, fx: &mut Effects, mut records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
-        let GroupKind::Modern(state) = &mut self.kind else { return self.append_last(fx, records, deferred) };
+    pub(crate) fn store(
+        &mut self,
+        cx: &mut GroupContext,
+        mut records: Vec<GroupRecord>,
+        deferred: Option<DeferredReply>,
+    ) {
+        let GroupKind::Modern(state) = &mut self.kind else { return self.append_batches(cx, records, deferred) };
 
         // After a failed append the log is behind. The snapshot supersedes this step's values, but not its tombstones.
-        if std::mem::take(&mut state.journal().needs_snapshot) {
+        if std::mem::take(&mut state.persistence().needs_snapshot) {
             records.retain(|record| record.value.is_none());
             records.extend(state.missed_tombstones(&self.id));
             records.extend(state.snapshot(&self.id));
         }
-        let last = state.journal().last_append;
+        let last = state.persistence().last_append;
         match deferred {
             // This step changed nothing, but its response may reveal the state of an append that is still in flight.
-            Some(deferred) if records.is_empty() => match last.and_then(|token| fx.deferred_replies(token)) {
+            Some(deferred) if records.is_empty() => match last.and_then(|token| cx.deferred_replies(token)) {
                 Some(others) => others.push(deferred),
-                None => deferred.complete(fx, Ok(())),
+                None => deferred.complete(cx, Ok(())),
             },
-            deferred => self.append_last(fx, records, deferred),
+            deferred => self.append_batches(cx, records, deferred),
         }
     }
 
     /// Appends the records in as many batches as necessary. The response waits for the last one.
-    fn append_last(&mut self, fx: &mut Effects, records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
-        let mut batches = batches(records, fx.settings.batch_bytes_max);
+    fn append_batches(&mut self, cx: &mut GroupContext, records: Vec<GroupRecord>, deferred: Option<DeferredReply>) {
+        let mut batches = batches(records, cx.settings.batch_bytes_max);
         let Some(last) = batches.pop() else {
-            return deferred.into_iter().for_each(|deferred| deferred.complete(fx, Ok(())));
+            return deferred.into_iter().for_each(|deferred| deferred.complete(cx, Ok(())));
         };
         for batch in batches {
-            fx.append(self.partition, batch, self.pending(Continuation::Modern { deferred: Vec::new() }));
+            cx.append(self.partition, batch, self.pending(Continuation::Modern { deferred: Vec::new() }));
         }
-        let token = fx.append(
+        let token = cx.append(
             self.partition,
             last,
             self.pending(Continuation::Modern { deferred: deferred.into_iter().collect() }),
         );
         if let GroupKind::Modern(state) = &mut self.kind {
-            state.journal().last_append = Some(token);
+            state.persistence().last_append = Some(token);
         }
     }
 }

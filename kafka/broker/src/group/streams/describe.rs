@@ -4,7 +4,7 @@ use super::layout::Layout;
 use super::member::StreamsMember;
 use super::state::StreamsGroup;
 use super::topology::Topology;
-use crate::group::coordinator::Coordinator;
+use crate::group::coordinator::GroupCoordinator;
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::modern::ModernGroup;
 use protocol::ErrorCode;
@@ -22,10 +22,10 @@ pub(crate) struct DescribedStreamsGroup {
     pub(crate) members: Vec<(MemberId, StreamsMember)>,
 }
 
-impl Coordinator {
+impl GroupCoordinator {
     /// `Ok(None)` if no streams group has that id.
     pub(crate) fn describe_streams(&self, group: &GroupId) -> Result<Option<DescribedStreamsGroup>, ErrorCode> {
-        self.check_named_and_active(group)?;
+        self.check_group_id_and_active(group)?;
         let state = self.groups.get(group).and_then(|group| group.kind.of::<StreamsGroup>());
         Ok(state.map(|state| DescribedStreamsGroup {
             state: state.state_name(),

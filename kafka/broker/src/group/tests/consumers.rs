@@ -2,7 +2,7 @@
 //! topics.
 
 use super::*;
-use crate::client::HeartbeatWait;
+use crate::client::HeartbeatHold;
 use crate::config::resource::ResourceType;
 use crate::group::consumer::heartbeat::{ConsumerHeartbeat, HeartbeatReply};
 use crate::group::consumer::partitions::{self, PartitionSet};
@@ -22,7 +22,7 @@ impl Beat {
         Beat(ConsumerHeartbeat {
             principal: None,
             version: 1,
-            heartbeat_wait: HeartbeatWait::None,
+            heartbeat_hold: HeartbeatHold::None,
             client_id: "client".into(),
             client_host: "/127.0.0.1".into(),
             group: "g".into(),
@@ -31,7 +31,7 @@ impl Beat {
             instance: None,
             rack: None,
             rebalance_timeout_ms: -1,
-            names: None,
+            subscribed_topic_names: None,
             regex: None,
             assignor: None,
             owned: None,
@@ -44,7 +44,10 @@ impl Beat {
     }
 
     pub(super) fn names(self, names: &[&str]) -> Self {
-        Beat(ConsumerHeartbeat { names: Some(names.iter().map(|name| Arc::from(*name)).collect()), ..self.0 })
+        Beat(ConsumerHeartbeat {
+            subscribed_topic_names: Some(names.iter().map(|name| Arc::from(*name)).collect()),
+            ..self.0
+        })
     }
 
     pub(super) fn regex(self, regex: &str) -> Self {
@@ -171,7 +174,7 @@ impl Scene {
     }
 
     pub(super) fn change_topics(&mut self, records: &[MetadataRecord]) {
-        let image: &MetadataImage = &self.coordinator.fx.image;
+        let image: &MetadataImage = &self.coordinator.cx.image;
         let image = image.with(records, image.version() + 1).unwrap();
         self.coordinator.set_image(Arc::new(image));
     }

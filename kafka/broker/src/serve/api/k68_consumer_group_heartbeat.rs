@@ -40,7 +40,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     let heartbeat = ConsumerHeartbeat {
         principal: broker.settings.security.authorizer.is_some().then(|| Box::new(request.client.clone())),
         version: request.header.version,
-        heartbeat_wait: request.client.heartbeat_wait,
+        heartbeat_hold: request.client.heartbeat_hold,
         client_id: request.header.client_id.clone().unwrap_or_else(|| Arc::from("")),
         client_host: java_host(request.client.peer.ip()).into(),
         group: (&*body.group_id).into(),
@@ -49,7 +49,10 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         instance: body.instance_id.as_deref().map(Into::into),
         rack: body.rack_id.as_deref().map(Into::into),
         rebalance_timeout_ms: body.rebalance_timeout_ms,
-        names: body.subscribed_topic_names.as_ref().map(|names| names.iter().map(|name| Arc::from(&**name)).collect()),
+        subscribed_topic_names: body
+            .subscribed_topic_names
+            .as_ref()
+            .map(|names| names.iter().map(|name| Arc::from(&**name)).collect()),
         regex: body.subscribed_topic_regex.as_deref().map(Into::into),
         assignor: body.server_assignor.as_deref().map(Into::into),
         owned: body.topic_partitions.as_deref().map(partition_set),

@@ -1,4 +1,4 @@
-//! The queries for a transaction coordinator, and their results.
+//! The operations for a transaction coordinator, and their results.
 
 use super::state::{State, Transaction, TxnId};
 use crate::group::consumer::pattern::Pattern;
@@ -7,9 +7,9 @@ use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A query for one shard's coordinator.
+/// An operation for one shard's coordinator.
 #[derive(Clone, Debug)]
-pub(crate) enum TxnQuery {
+pub(crate) enum TxnOperation {
     /// A request from the id's producer, or from a partition's leader on its behalf.
     Request(TxnId, TxnRequest),
     Describe(TxnId),
@@ -44,20 +44,22 @@ pub(crate) struct Filter {
     /// Matches transactions that began more than this many milliseconds ago.
     pub(crate) duration_ms: Option<i64>,
     pub(crate) pattern: Option<Pattern>,
-    /// A shard with older metadata than this fails the query, because it may not know all its partitions yet.
+    /// A shard with older metadata than this fails the operation, because it may not know all its partitions yet.
     pub(crate) metadata_version: i64,
 }
 
-/// The result of a [`TxnQuery`].
+/// The result of a [`TxnOperation`].
 pub(crate) type TxnResult = Result<TxnOutcome, ErrorCode>;
 
-/// The result of a successful query.
+/// The result of a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum TxnOutcome {
     /// The producer id and epoch to use from now on.
     Producer(i64, i16),
-    /// The requested partitions that are not in the transaction.
-    Missing(BTreeSet<TopicPartition>),
+    /// All requested partitions are now in the transaction.
+    Added,
+    /// The result of a verification. `missing` has the requested partitions that are not in the transaction.
+    Verified { missing: BTreeSet<TopicPartition> },
     /// The transactions that were described or listed.
     Transactions(Vec<(TxnId, Transaction)>),
 }
@@ -66,7 +68,7 @@ impl TxnOutcome {
     /// One partition's share of the result of a [`TxnRequest::Add`] or [`TxnRequest::Verify`].
     pub(crate) fn of_partition(result: &TxnResult, topic: &str, partition: i32) -> Result<(), ErrorCode> {
         match result {
-            Ok(TxnOutcome::Missing(missing))
+            Ok(TxnOutcome::Verified { missing })
                 if !missing.is_empty() && missing.contains(&TopicPartition { topic: topic.into(), partition }) =>
             {
                 Err(ErrorCode::TransactionAbortable)

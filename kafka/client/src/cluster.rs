@@ -112,7 +112,7 @@ impl Client {
     /// Fetches metadata. A topic that does not exist is listed in [`Cluster::failed`], and does not fail the call.
     pub fn metadata(&mut self, topics: Topics<'_>) -> Result<Cluster, Error> {
         let request = MetadataRequest {
-            topics: topics.to_request_topics(),
+            topics: topics.request_topics(),
             allow_auto_topic_creation: matches!(topics, Topics::Create(_)),
             include_cluster_authorized_operations: false,
             include_topic_authorized_operations: false,
@@ -144,7 +144,7 @@ impl Client {
 }
 
 impl Topics<'_> {
-    fn to_request_topics(&self) -> Option<Vec<MetadataRequestTopic<'_>>> {
+    fn request_topics(&self) -> Option<Vec<MetadataRequestTopic<'_>>> {
         let row =
             |name: &&'_ str| MetadataRequestTopic { topic_id: Uuid::default(), name: Some((*name).to_owned().into()) };
         match self {

@@ -1,5 +1,15 @@
 //! Hosts the quorum on shard 0: its requests and disk operations, and the controller that exists while this node is the
 //! leader.
+//!
+//! To follow a controller election, read `poll_event`, which executes the quorum's effects, and then `leader_changed`,
+//! which creates the controller on the winner. Three safeguards that KRaft does not have also hook in here. An election
+//! in a healthy cluster can be read without them:
+//!
+//! - Sender checks (`screen.rs`) reject a node whose committed metadata conflicts with the receiver's log. They read
+//!   the `Provenance`, a tagged field that describes the sender of a request.
+//! - Duplicate detection (`screen.rs`, `controller/duplicates.rs`) rejects a second process with the same `node.id`.
+//! - Forced recovery (`recovery.rs`, `offer.rs`) rebuilds a quorum that has lost its majority from one surviving
+//!   controller, after `ringlog cluster recover`. A node with newer metadata uploads it to the survivor: the "offer".
 
 use super::screen::HISTORY_CONFLICT;
 use super::{Context, MemberCall, MemberEvent, Membership};
@@ -76,7 +86,10 @@ impl Membership {
                 CallError::Version => raft::Failure::UnsupportedVersion,
             });
 
-        // The quorum treats these errors as ordinary failures and retries, so their special meaning is handled here.
+        // The quorum treats these errors as ordinary failures and retries, but Ringlog gives them a meaning.
+        // `HISTORY_CONFLICT` says that the peer lacks metadata that this node knows to be committed. Unlike ordinary
+        // log divergence, truncation must not resolve that. With a Fetch error, the survivor of a forced recovery may
+        // request this node's newer metadata, or report that it comes too late.
         if response.as_ref().is_ok_and(|it| it.error() == HISTORY_CONFLICT) {
             self.on_history_conflict(now);
         } else if let Ok(fetched @ raft::Response::Fetch(_)) = &response
@@ -123,7 +136,8 @@ impl Membership {
         {
             Ok(end) => {
                 self.uncommitted = Some((ticket, Offset(end)));
-                // Startup and topic creation would otherwise wait for a second pass over every partition.
+                // Reuse the controller's image at the commit, instead of replaying the records. Startup and topic
+                // creation would otherwise wait for a second pass over every partition.
                 if is_only_change && end == next.version() && !next.has_peers() {
                     self.replica.planned = Some(MetadataImage::clone(next));
                 }
@@ -143,13 +157,14 @@ impl Membership {
         if self.replica.quorum.deadline_ms().is_some_and(|ms| ms <= now.mono_ms) {
             self.replica.quorum.handle_timeout(now.into());
         }
+        // Drop the ids of topics that were deleted before this process started, so that snapshots stay small.
         self.replica.forget_inherited_deletions(now);
         let (id, bytes) = self.replica.take_snapshot()?;
         Some(ClusterEffect::StoreSnapshot(id, bytes))
     }
 
-    /// Stages the controller's periodic work: fencing, elections by log comparison and preferred leader elections.
-    /// Returns whether it was due.
+    /// Stages the controller's periodic work: fencing, preferred leader elections, and elections for partitions with an
+    /// empty ISR, which compare the replicas' logs. Returns whether it was due.
     pub(crate) fn review_brokers(
         &mut self,
         now: Now,
@@ -174,9 +189,11 @@ impl Membership {
             tracing::warn!("fencing broker {id}: its heartbeats have stopped");
         }
         plan.fence_together(&expired);
+        // Store the generations of log directories, which later reveal a directory that was restored from an old copy.
         expired.iter().for_each(|id| controller.generations.store(&mut plan, *id));
         controller.generations.review(&mut plan, timer.now_ms);
         plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
+        // Record the processes with a duplicate node id. `attempts` tracks their recently rejected registrations.
         self.record_duplicates(&mut plan, &mut controller.attempts, timer.now_ms);
         controller.attempts.expire(&mut plan, timer.now_ms);
         timer.wake_at(controller.sessions.deadline_ms());
@@ -223,6 +240,9 @@ impl Membership {
                     let Some(row) = raft::VERSIONS.iter().find(|row| row.key == key) else {
                         unreachable!("{key:?} is not an API of the quorum")
                     };
+
+                    // Ringlog adds a tagged field that describes the sender: the identity of its log, its committed
+                    // offset and its incarnation ids. The receiver checks it in `screen`, and Kafka ignores it.
                     let provenance = self.provenance(cluster);
                     let call = Call {
                         key,
@@ -231,6 +251,7 @@ impl Membership {
                     };
                     let to = self.replica.route(&to, &cluster.controller_listener_name);
                     if key == ApiKey::Fetch {
+                        // In a forced recovery, the response may request an upload of this node's metadata.
                         self.offer.fetched_from = Some(to.clone());
                     }
                     let deadline_ms = cx.now.mono_ms
@@ -246,6 +267,8 @@ impl Membership {
                 }
                 raft::Effect::Disk(op) => return Some(MemberEvent::Disk(op)),
                 raft::Effect::Committed(offset) => {
+                    // The committed metadata lists the processes that were rejected for a duplicate node id. If this
+                    // process is among them, it stops voting.
                     self.apply_duplicates(cx.now, cluster);
                     return Some(MemberEvent::Committed(Offset(offset)));
                 }
@@ -257,7 +280,8 @@ impl Membership {
                      other with an empty directory: it joins",
                     cx.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
-                // The controller learns of the duplicate from its registration, and rejects it from then on.
+                // `Twin` means that the leader has this node's id. A broker registers with it anyway: the controller
+                // learns of the duplicate from that registration, and rejects it from then on.
                 raft::Effect::Alarm(Alarm::Twin(at)) if cluster.is_broker => {
                     let call = self.member.registration(self.replica.image(), cluster, self.replica.quorum.voters());
                     let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
@@ -286,6 +310,7 @@ impl Membership {
         cluster: &ClusterSettings,
     ) -> Option<Controller> {
         (self.epoch, self.uncommitted) = (LeaderEpoch(epoch), None);
+        // Duplicate detection starts over: forget which process has been fetching under each node id.
         self.screen.incumbents = Incumbents::default();
         cx.wake();
         let leader = leader_id?;
@@ -310,6 +335,8 @@ impl Membership {
         {
             controller.sessions.note_exited(id);
         }
+        // Brokers that are not voters must first discover this controller. While slow disks extend the quorum's
+        // timeouts, that takes longer, so their sessions are extended too.
         controller.sessions.allow_for_search(&image, self.replica.quorum.timeout_extension_ms());
         let mut plan = controller.plan();
 

@@ -59,7 +59,7 @@ pub(super) struct Screen {
     pub(super) witness: Option<i32>,
     /// This process has been rejected as a duplicate.
     pub(super) is_rejected: bool,
-    /// Used only while this node is the leader.
+    /// The process that fetches under each node id, to detect duplicates. Used only while this node is the leader.
     pub(super) incumbents: Incumbents,
     /// The duplicates that have fetched since the last review, each with the processes that have used its log
     /// directory.

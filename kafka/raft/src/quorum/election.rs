@@ -83,11 +83,13 @@ impl Quorum {
     /// Tallies the current round. Moves on if it is decided or has timed out, and otherwise requests the missing votes.
     pub(super) fn drive_election(&mut self) {
         let (Role::Prospective(election) | Role::Candidate(election)) = &self.role else { return };
+        // A majority of the voters wins. `planted!` injects a bug for the simulator, and is false in a normal build.
         let is_won = self
             .voters()
             .has_majority(|voter| election.is_granted_by(voter) || marks::planted!("quorum: lead without votes"));
 
-        // Voters that have lost their disks and formatted new ones must not bootstrap a second quorum.
+        // Voters that have lost their disks and formatted new ones must not bootstrap a second quorum. With
+        // `founds_unanimously`, the bootstrap election, in which the log is empty, therefore needs every voter's vote.
         let needs_unanimity = self.config.founds_unanimously && self.log.end().offset == 0;
         let is_won =
             is_won && (!needs_unanimity || self.voters().iter().all(|voter| election.is_granted_by(voter.key)));

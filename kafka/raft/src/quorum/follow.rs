@@ -171,7 +171,8 @@ impl Quorum {
                 });
             }
 
-            // Adopt the leader's high watermark, as far as this log reaches.
+            // Adopt the leader's high watermark, as far as this log reaches. `floor` rounds it down to a batch
+            // boundary of this log.
             if let Some(committed) = self.log.floor(response.high_watermark) {
                 self.high_watermark = self.high_watermark.max(committed.offset);
                 self.follower().has_caught_up |= committed.offset == response.high_watermark;

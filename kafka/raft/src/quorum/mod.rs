@@ -18,6 +18,8 @@
 //! winner, and `serve/cluster/membership.rs` installs it as the active controller.
 //!
 //! Every response enters through `responses`, and every state change goes through `role`.
+//!
+//! `marks::planted!` is false in a normal build. It injects a named bug, to check that the simulator finds it.
 
 mod change_voters;
 mod committed;

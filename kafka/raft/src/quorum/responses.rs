@@ -98,6 +98,7 @@ impl Quorum {
             }
             (Purpose::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_epoch_acknowledged(id),
             // Only a leader serves a fetch, and it names itself to every node but one with its own id (`leader_for`).
+            // A successful fetch that names no other leader thus reveals a duplicate node id, which `Twin` reports.
             (Purpose::Fetch, _)
                 if self.election_state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
             {

@@ -60,6 +60,10 @@ impl<S: Storage> Broker<S> {
                 self.forward_to_active_controller(request);
             }
         } else if let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster()) {
+            // Two checks precede the quorum, and a healthy cluster's requests pass both. `screen` checks the sender for
+            // conflicting committed metadata and for a duplicate node id. `intercept` serves a forced recovery
+            // (`ringlog cluster recover`): it takes uploads of newer metadata, and the fetches that the quorum must not
+            // see. If either returns a code, that is the response. For an accepted upload, the code is NONE.
             let refusal = match membership.screen(self.now, request, &mut body, cluster) {
                 Screened::Admitted => membership.intercept(self.now, request, &body),
                 Screened::Refused(code) => Some(code),
@@ -148,6 +152,9 @@ impl<S: Storage> Broker<S> {
     /// Runs the timers of the quorum, the controller and the balancer.
     pub(super) fn drive_quorum(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         let Some(membership) = &mut self.cluster.membership else { return };
+
+        // These two steps act only in a forced recovery. The surviving controller waits for the newest metadata log,
+        // and a node with a newer log than the survivor's uploads the next chunk of its metadata (the "offer").
         membership.drive_recovery(self.now, timer);
         membership.send_offer(context!(self), cluster);
         self.effects.extend(membership.drive_quorum(self.now).map(Effect::Cluster));

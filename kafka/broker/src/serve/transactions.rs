@@ -34,7 +34,7 @@ pub(super) enum TxnCaller<C> {
     Client(Request<C>),
     /// Partition leaders that verify that they are in a producer's transaction (KIP-890).
     Partitions(Verifications),
-    /// The check for hanging transactions.
+    /// The check for hanging transactions, with the open transactions that may be hanging.
     Suspects(Suspects),
 }
 
@@ -102,6 +102,7 @@ impl<S: Storage> Broker<S> {
             let reply_to = ReplyTo { shard: self.shard, request_id, slot };
             match denials[slot as usize] {
                 Some(code) => self.send_txn_result(reply_to, Err(code)),
+                // Despite its name, `TxnQuery` carries every operation, including writes such as EndTxn.
                 None => self.send(to, ShardMessage::TxnQuery { reply_to, query: operation }),
             }
         }
@@ -152,15 +153,16 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Passes verifications to the coordinator, and performs its outputs. Returns whether there were any. It runs at
-    /// the end of an input, so that one record covers all partitions of a request.
+    /// Passes verifications to the coordinator, and performs its outputs. Returns whether there were any. It runs in
+    /// `finish_input`, after the shard has handled an event such as a request, a message or a tick, so that one record
+    /// covers all partitions of a request. One turn of the event loop may handle many events.
     pub(super) fn drive_transactions(&mut self) -> bool {
         (!self.coordinators.transactions.verifications.is_empty()
             || self.coordinators.transactions.coordinator.may_have_output())
             && self.route_txn_outputs()
     }
 
-    /// Not inlined, because most inputs leave nothing to do.
+    /// Not inlined, because most events leave nothing to do.
     #[inline(never)]
     fn route_txn_outputs(&mut self) -> bool {
         let mut has_acted = !self.coordinators.transactions.verifications.is_empty();

@@ -81,7 +81,7 @@ struct Write {
 pub(super) struct Entry {
     /// Its partition of `__transaction_state`.
     pub(super) partition: i32,
-    /// The state in its last durable record. Markers are sent only for this state.
+    /// The state in its last durable record, which is below the high watermark. Markers are sent only for this state.
     pub(super) durable: Option<Transaction>,
     /// Oldest first. Only the last one may still be unsubmitted.
     writes: VecDeque<Write>,
@@ -162,6 +162,7 @@ pub(crate) struct TxnCoordinator {
     pub(super) partitions: BTreeMap<i32, Load>,
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
+    /// The memory budget for oversized transactional id strings.
     pub(super) long_ids: LongIdBudget,
     /// The shard's share of `transaction.state.bytes.max`.
     pub(crate) memory: Pool,

@@ -143,8 +143,9 @@ fn end(
     // With transaction version 2, EndTxn bumps the epoch, so a retry carries the previous epoch or producer id.
     let is_retry =
         producer == (txn.producer_id, txn.epoch.wrapping_sub(1)) || txn.has_replaced(producer, context.settings);
-    // If the last EndTxn did not bump the epoch, it came from another instance of the producer, which owns the current
-    // epoch.
+    // The previous epoch alone does not prove a retry, because the InitProducerId of a new producer instance also bumps
+    // the epoch. That resets `version` and `last_epoch`, so `was_bumped` is then false, and `check_producer` fences the
+    // old instance.
     let was_bumped = txn.version >= EPOCH_BUMP_SINCE || (txn.last_epoch >= 0 && txn.last_epoch == producer.1);
     if bumps_epoch && is_retry && was_bumped {
         return match txn.state {

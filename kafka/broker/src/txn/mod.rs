@@ -1,6 +1,9 @@
 //! The transaction coordinator (KIP-98, KIP-890): a state machine without I/O, for the partitions of
 //! `__transaction_state` that one shard leads. The design is in `kafka/broker/design/transactions.md`.
 //!
+//! In this module a record is *durable* once the high watermark of its partition has passed it, as with acks=all. In
+//! the `raft` crate, by contrast, the word means flushed to the local disk.
+//!
 //! A commit takes these steps:
 //!
 //! 1. EndTxn arrives as an [`operation`], which [`service`] passes to the [`coordinator`].
@@ -12,7 +15,10 @@
 //!
 //! `serve/transactions.rs` connects the coordinator to the rest of the broker. The result of step 3 returns to the
 //! client's shard as `ShardMessage::TxnResult` (`serve/shard_message.rs`). In step 4, a local partition's result
-//! returns through `handle_partition_response` (`serve/pending_requests.rs`).
+//! returns through `handle_partition_response` (`serve/pending_requests.rs`). The coordinator learns that a record is
+//! durable through `deliver_append_results` (`serve/partitions.rs`).
+//!
+//! `marks::planted!` is false in a normal build. It injects a named bug, to check that the simulator finds it.
 
 pub(crate) mod coordinator;
 mod decide;

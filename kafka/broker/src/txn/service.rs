@@ -31,7 +31,7 @@ pub(crate) type MarkersWithEpoch = (Markers, i32);
 pub(crate) struct Transactions {
     pub(crate) coordinator: TxnCoordinator,
 
-    /// The verifications that this shard's partitions have requested in this turn of the event loop.
+    /// The verifications that this shard's partitions have requested while it handles the current event.
     pub(crate) verifications: Vec<VerificationRequest>,
     /// The markers in flight to this broker's partitions, by request id, and the number of results that are
     /// outstanding.
@@ -46,6 +46,7 @@ impl Transactions {
     pub(crate) fn new(settings: &BrokerSettings, shards: u16) -> Self {
         let mut coordinator = TxnCoordinator::new(TxnSettings::of(settings));
         coordinator.memory = Pool::new(MemoryLimit::Transactions.of_shard(&settings.statics, shards));
+        // Oversized transactional id strings have a memory budget of their own.
         coordinator.long_ids = LongIdBudget::for_limit(coordinator.memory.max());
         Transactions {
             coordinator,

@@ -1,7 +1,8 @@
 //! EndTxn, key 26, versions 0 to 5.
 //!
-//! Behaviour: the response is sent once the decision is durable, and the markers follow. A retry gets the same
-//! response. Version 5 bumps the epoch with every transaction, and returns the producer id and epoch for the next one.
+//! Behaviour: the response is sent once the decision is replicated in `__transaction_state` (acks=all), and the markers
+//! follow. A retry gets the same response. Version 5 bumps the epoch with every transaction, and returns the producer
+//! id and epoch for the next one.
 //!
 //! KIPs: 98, 588, 890. Deviations: like AddPartitionsToTxn, it waits while the previous transaction is completing. A
 //! version 5 commit of a transaction that has timed out is PRODUCER_FENCED, as in Kafka after 4.3.1 (KAFKA-20785).
@@ -14,12 +15,14 @@ use crate::{Broker, Storage};
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;
 
-/// First version of transaction protocol 2 (KIP-890).
+/// The first EndTxn API version that uses transaction version 2 (KIP-890).
 const TRANSACTION_V2_SINCE: i16 = 5;
 
 /// Passes the request to the transaction coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EndTxnRequest::decode)?;
+    // Map the API version to a `transaction.version`. `EPOCH_BUMP_SINCE` is transaction version 2, and 0 stands for the
+    // original protocol.
     let version = if request.header.version >= TRANSACTION_V2_SINCE { EPOCH_BUMP_SINCE } else { 0 };
     let end = TxnRequest::End { producer: (body.producer_id, body.producer_epoch), is_commit: body.committed, version };
     broker.submit_txn_operations(request, [TxnOperation::Request(Arc::from(&*body.transactional_id), end)]);

@@ -172,7 +172,8 @@ impl GroupCoordinator {
             // Held heartbeats are checked once here, and not at each place that changes a group.
             self.recheck_holds();
             match self.cx.pop()? {
-                // The coordinator sends this reply to itself, so the caller never sees it.
+                // The intent to change a share group's state is stored (`share/change.rs`). The coordinator sends this
+                // reply to itself, so the caller never sees it.
                 GroupOutput::Reply { to, reply: Reply::ShareIntent(result) } => self.share_intent_stored(to.0, result),
                 output => return Some(output),
             }
@@ -180,7 +181,7 @@ impl GroupCoordinator {
     }
 
     /// Reports the result of a [`GroupOutput::Append`], and runs its continuation. `Ok` means that the records are
-    /// durable.
+    /// durable: the high watermark has passed them, as with acks=all.
     ///
     /// The group may have been deleted or reloaded in the meantime, so it is looked up by its incarnation.
     pub(crate) fn appended(&mut self, now: Now, token: AppendToken, result: Result<(), ErrorCode>) {

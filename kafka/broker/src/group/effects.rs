@@ -156,7 +156,7 @@ pub(crate) struct GroupContext {
     pub(crate) share_memory: MemberMemory,
     /// The memory of groups and their offsets.
     pub(crate) offset_memory: Pool,
-    /// The memory of long group ids and protocol types.
+    /// The memory budget for oversized strings: group ids and protocol types.
     pub(crate) long_ids: LongIdBudget,
     /// The current metadata, for topics and group configurations.
     pub(crate) image: Arc<MetadataImage>,

@@ -3,7 +3,7 @@
 //! it happens, and not with their next heartbeat. A hold also ends, with an unchanged response, when it times out or
 //! the client sends another request.
 //!
-//! The session restarts when the heartbeat arrives, and the hold does not extend it. `connections::heartbeat_hold`
+//! The session restarts when the heartbeat arrives, and the hold does not extend it. `client/heartbeat_hold.rs`
 //! decides which clients tolerate a hold, and detects their next request. There is no KIP for this: Kafka responds to
 //! every heartbeat at once.
 //!
@@ -155,6 +155,7 @@ impl GroupCoordinator {
     pub(super) fn consumer_hold_ms(&mut self, request: &ConsumerHeartbeat) -> Option<u64> {
         let instance = request.instance.as_ref().map_or("", InstanceId::as_str);
         let ids = [request.group.as_str(), request.member.as_str(), instance, &*request.client_id];
+        // `Both` means that the client tolerates holds in the consumer protocol as well as in the classic one.
         let limit_ms = self
             .hold_limit_ms(request.heartbeat_hold, &ids)
             .filter(|_| request.heartbeat_hold == HeartbeatHold::Both)?;

@@ -36,8 +36,8 @@ impl MemberMemory {
     }
 }
 
-/// The budget for long group ids, protocol types or transactional ids, which outlive their clients. Short ones are not
-/// charged, so a client that uses the budget up locks out no ordinary one.
+/// The memory budget for oversized strings that outlive their clients: group ids, protocol types or transactional ids.
+/// Short ones are not charged, so a client that uses the budget up locks out no ordinary one.
 #[derive(Debug)]
 pub(crate) struct LongIdBudget(MemberMemory);
 

@@ -3,6 +3,11 @@
 //!
 //! To follow a rebalance, start with [`coordinator`], and then read [`classic`] or [`consumer`]. What consumer, share
 //! and streams groups have in common is in [`modern`].
+//!
+//! In this module a record is *durable* once the high watermark of its `__consumer_offsets` partition has passed it, as
+//! with acks=all. In the `raft` crate, by contrast, the word means flushed to the local disk.
+//!
+//! `marks::planted!` is false in a normal build. It injects a named bug, to check that the simulator finds it.
 
 pub(crate) mod classic;
 pub(crate) mod commit;

@@ -1,6 +1,6 @@
 //! A group: its id, its committed offsets, and the state of its membership protocol.
 //!
-//! Kafka's state *Dead* has no value here. A dead group is one that does not exist.
+//! There is no variant for Kafka's *Dead* state. A dead group is one that does not exist.
 
 use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;

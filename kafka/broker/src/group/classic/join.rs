@@ -289,6 +289,7 @@ impl ClassicGroup {
         };
         member.charge_to(&id, &cx.memory);
         self.add(id.clone(), member, &request.protocol_type);
+        // An oversized protocol type counts against `long_ids`, the memory budget for oversized strings.
         self.charge_protocol_type(&cx.long_ids);
 
         // A new member cannot send heartbeats until its JoinGroup completes, so its own session timeout does not apply

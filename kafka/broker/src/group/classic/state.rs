@@ -8,7 +8,7 @@
 //!     └── no members remain ──┘    │      └── member joins, leaves or times out ────┘          │ leader's assignment
 //!                                  └── member joins, leaves or times out ── Stable ◀───────────┘ is durable
 //! ```
-//! Kafka's state *Dead* has no value here. A dead group is one that does not exist.
+//! There is no variant for Kafka's *Dead* state. A dead group is one that does not exist.
 
 use super::member::{Member, Protocol};
 use crate::group::effects::{Continuation, Pending, timeout_ms};

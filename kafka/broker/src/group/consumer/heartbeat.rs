@@ -275,7 +275,8 @@ impl GroupCoordinator {
             return Err(GroupError::other_type(&request.group, TYPE));
         };
 
-        // The members' timers share the group's own copy of its id.
+        // Use the group's own `GroupId` and not the request's. The keys of the members' timers clone it, and so share
+        // one allocation.
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
         let mut step = Step { cx: &mut self.cx, group: id, records };

@@ -62,7 +62,8 @@ impl ConsumerGroup {
         // The hash alone misses a pattern that now matches a topic which another member already reads.
         let matches_changed = should_rematch && self.match_all(step);
 
-        // If matching was put off, the change stays unseen, so that a later heartbeat comes back to it.
+        // If the regex refresh was rate-limited, keep the old `checked_topics_version`, so that a later heartbeat
+        // retries it.
         if self.patterns.is_empty() || should_rematch {
             self.checked_topics_version = step.cx.topics_version;
         }
@@ -140,7 +141,8 @@ impl ConsumerGroup {
         self.subscribed_topic_names.keys().chain(matched).map(|name| &**name).collect_set()
     }
 
-    /// The ids of the reserved topics that each member subscribes to; equal subscriptions share them.
+    /// The ids of the topics that each member subscribes to, without those for which no assignment memory is reserved
+    /// (`memory.rs`). Members with equal subscriptions share one list.
     pub(super) fn topics_by_member(&self, image: &MetadataImage) -> Vec<Rc<[Uuid]>> {
         type Key<'a> = (&'a [Arc<str>], Option<&'a Arc<str>>);
         let mut known: BTreeMap<Key<'_>, Rc<[Uuid]>> = BTreeMap::new();

@@ -136,10 +136,12 @@ fn the_last_copy_of_a_record_is_set_aside_although_its_segment_is_uploaded() {
                 me.scene.log(key).discarded_offsets.push(1);
                 restart(&me, &[4]).await?;
                 elect_unclean(&mut me, key).await?;
+                // The new leader takes no records until it has discarded the corrupt one.
+                until_exactly(&me, |scene| state(scene).leader_recovery_state == 0).await?;
 
                 let count = if is_overtaken { 4 } else { 0 };
-                for _ in 0..count {
-                    send(&mut me, 4, &batch).await?;
+                for offset in 5..5 + count {
+                    ensure!(send(&mut me, 4, &batch).await? == offset, "offset {offset} is not written");
                 }
                 until_exactly(&me, |scene| local_start(scene, 4) >= 4 + count).await?;
                 me.scene.change_link([4, 5], |link| link.is_cut = !is_overtaken);

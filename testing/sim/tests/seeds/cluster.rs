@@ -68,7 +68,7 @@ fn over_quic(faults: &[Feature]) -> Plan {
 #[test]
 fn quic_keeps_its_connections_through_bad_datagrams_and_new_addresses() {
     // Long enough for a change of address to hit an open connection.
-    let plan = Plan { seconds: 12, ..over_quic(&[Feature::BadDatagrams, Feature::AddressChanges]) };
+    let plan = Plan { seconds: 24, ..over_quic(&[Feature::BadDatagrams, Feature::AddressChanges]) };
     let done = simulate(&plan, &mut |_| ()).expect("no finding");
     let has = |fault| done.faults.contains_key(fault);
     assert!(done.acknowledged > 100 && has("CutDatagram") && has("AddressChange") && !has("QuicTimeout"), "{done:?}");

@@ -29,6 +29,12 @@ pub(crate) async fn operate(mut me: Actor) -> Checked {
     Ok(())
 }
 
+/// A forwarded request without a response may have enabled the balancer after [`operate`] had disabled it.
+pub(crate) async fn disable_again(me: &mut Actor) -> Checked {
+    let is_enabled = me.scene.image().layers().cluster.get(ENABLE).is_some_and(|value| value == "true");
+    if is_enabled { alter_with_retries(me, &[(ENABLE, None)]).await } else { Ok(()) }
+}
+
 /// Submits the last rebalance, whatever the disks hold.
 pub(crate) async fn rebalance(me: &mut Actor) -> Checked {
     let limits = ["balancer.disk.low.percent", "balancer.disk.high.percent"].map(|key| (key, Some("100")));

@@ -5,7 +5,7 @@
 use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure};
 use crate::clients::router::Router;
-use crate::clients::{consumer, operator};
+use crate::clients::{balancing, consumer, operator};
 use crate::faults::disasters::{blackout, placed_batches};
 use crate::faults::unlinking::files_of;
 use crate::plan::Feature;
@@ -241,6 +241,7 @@ pub(crate) async fn reassign(me: &mut Actor, key: PartitionKey, target: &[i32]) 
             (deadline, least_lag) = (me.now().plus_millis(WAIT_TIMEOUT_MS), lag);
         }
         ensure!(me.now() < deadline, "stuck: {:?} does not move to {target:?}", state(&me.scene, key)?);
+        balancing::disable_again(me).await?;
         let to = me.any_node();
         me.call(to, 0, &request).await?;
         me.sleep(500).await;

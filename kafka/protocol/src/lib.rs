@@ -24,6 +24,8 @@ pub mod error_code;
 mod field_reader;
 pub mod flat_produce;
 pub mod header;
+#[doc(hidden)]
+pub mod internal;
 pub mod large_produce;
 pub mod limits;
 pub mod messages;

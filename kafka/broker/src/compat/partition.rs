@@ -11,6 +11,7 @@ use crate::partition::request::{
 use crate::partition::transactions::{OpenTransaction, Transactions};
 use in_partition::ask::{self, Ask, Enlisting, FetchAsk, Fetched, Fetcher, PartTicket, ProduceAsk, Tell};
 use protocol::batch::{AbortedTransaction, ProducerBatch};
+use protocol::internal::fetch::{FetchOffsets, OffsetFields};
 
 #[doc(hidden)]
 impl Producers {
@@ -362,17 +363,17 @@ pub(crate) mod in_partition {
 
 /// Implements `From` in both directions for two structs whose fields correspond.
 macro_rules! convert_structs {
-    ($old:ident $(<$c:ident>)?, $new:ident, { $($old_field:ident: $new_field:ident),* } $(, $added:ident)*) => {
-        impl$(<$c>)? From<$old$(<$c>)?> for $new$(<$c>)? {
+    ($old:ident, $new:ident, { $($old_field:ident: $new_field:ident),* } $(, $added:ident)*) => {
+        impl From<$old> for $new {
             #[inline]
-            fn from(old: $old$(<$c>)?) -> Self {
+            fn from(old: $old) -> Self {
                 $new { $($new_field: old.$old_field.into(),)* $($added: Default::default(),)* }
             }
         }
 
-        impl$(<$c>)? From<$new$(<$c>)?> for $old$(<$c>)? {
+        impl From<$new> for $old {
             #[inline]
-            fn from(new: $new$(<$c>)?) -> Self {
+            fn from(new: $new) -> Self {
                 $old { $($old_field: new.$new_field.into()),* }
             }
         }
@@ -386,11 +387,43 @@ convert_structs!(FetchAsk, FetchParams, {
     last_epoch: last_fetched_epoch, bytes_min: bytes_min, first_of_each: min_one_batch, read_committed: read_committed,
     fetcher: client
 }, download_wait);
-convert_structs!(Fetched<C>, FetchResult, {
-    code: code, high_watermark: high_watermark, last_stable_offset: last_stable_offset, log_start: log_start,
-    diverging: diverging_epoch, aborted: aborted, is_inherited: may_need_recompression,
-    preferred_replica: hint, is_urgent: is_urgent, pieces: chunks
-});
+
+impl<C> From<Fetched<C>> for FetchResult<C> {
+    #[inline]
+    fn from(old: Fetched<C>) -> Self {
+        let fields = OffsetFields { high_watermark: old.high_watermark, last_stable_offset: old.last_stable_offset };
+        FetchResult {
+            code: old.code,
+            offsets: FetchOffsets::Encoded(fields),
+            log_start: old.log_start,
+            diverging_epoch: old.diverging,
+            aborted: old.aborted,
+            may_need_recompression: old.is_inherited,
+            hint: old.preferred_replica.into(),
+            is_urgent: old.is_urgent,
+            chunks: old.pieces,
+        }
+    }
+}
+
+impl<C> From<FetchResult<C>> for Fetched<C> {
+    #[inline]
+    fn from(new: FetchResult<C>) -> Self {
+        let OffsetFields { high_watermark, last_stable_offset } = new.offsets.encode();
+        Fetched {
+            code: new.code,
+            high_watermark,
+            last_stable_offset,
+            log_start: new.log_start,
+            diverging: new.diverging_epoch,
+            aborted: new.aborted,
+            is_inherited: new.may_need_recompression,
+            preferred_replica: new.hint.into(),
+            is_urgent: new.is_urgent,
+            pieces: new.chunks,
+        }
+    }
+}
 
 /// The released form does not tell the two kinds of hint apart. They are encoded alike.
 impl From<Option<i32>> for FetchHint {

@@ -11,6 +11,7 @@ use crate::replication::repair::REPAIRING_REPLICA;
 use crate::store::Chunk;
 use protocol::ErrorCode;
 use protocol::batch::{AbortedTransaction, Marker};
+use protocol::internal::fetch::{FetchOffsets, OffsetFields};
 use protocol::messages::fetch::PartitionData;
 use std::sync::Arc;
 
@@ -247,14 +248,13 @@ pub(crate) enum FetchClient {
     Follower(ReplicaFetch),
 }
 
-/// One partition of a Fetch response. With an error, the offsets are -1, except for the log start offset in a
+/// One partition of a Fetch response. With an error, it has no offsets, except for the log start offset in a
 /// follower's OFFSET_OUT_OF_RANGE for lost segments (`repair/missing_start.rs`), and in the result of a repair fetch
 /// (`fetch/for_repair.rs`).
 #[derive(Clone, Debug)]
 pub(crate) struct FetchResult<C> {
     pub(crate) code: ErrorCode,
-    pub(crate) high_watermark: i64,
-    pub(crate) last_stable_offset: i64,
+    pub(crate) offsets: FetchOffsets,
     pub(crate) log_start: i64,
     /// The client's log diverges from this one: the last epoch that they may share, and its end offset here.
     pub(crate) diverging_epoch: Option<(i32, i64)>,
@@ -289,8 +289,7 @@ impl<C: Chunk> FetchResult<C> {
     pub(crate) fn failed(code: ErrorCode) -> Self {
         FetchResult {
             code,
-            high_watermark: -1,
-            last_stable_offset: -1,
+            offsets: FetchOffsets::None,
             log_start: -1,
             diverging_epoch: None,
             aborted: Vec::new(),
@@ -335,7 +334,8 @@ impl FetchHint {
     }
 }
 
-/// The offsets that a client was last sent for a partition. An incremental fetch response includes the partition when they change.
+/// The offsets that a client was last sent for a partition, as encoded. An incremental fetch response includes the
+/// partition when they change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SentOffsets {
     pub(crate) high_watermark: i64,
@@ -345,8 +345,15 @@ pub(crate) struct SentOffsets {
 
 impl SentOffsets {
     pub(crate) fn of<C>(result: &FetchResult<C>) -> SentOffsets {
-        let FetchResult { high_watermark, last_stable_offset, log_start, .. } = *result;
-        SentOffsets { high_watermark, last_stable_offset, log_start }
+        let OffsetFields { high_watermark, last_stable_offset } = result.offsets.encode();
+        SentOffsets { high_watermark, last_stable_offset, log_start: result.log_start }
+    }
+
+    /// A result that repeats these offsets, without records.
+    pub(crate) fn to_result<C: Chunk>(self) -> FetchResult<C> {
+        let SentOffsets { high_watermark, last_stable_offset, log_start } = self;
+        let offsets = FetchOffsets::Encoded(OffsetFields { high_watermark, last_stable_offset });
+        FetchResult { offsets, log_start, ..FetchResult::failed(ErrorCode::None) }
     }
 }
 

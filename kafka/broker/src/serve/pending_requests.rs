@@ -14,9 +14,7 @@ use crate::connections::sessions::{FetchPosition, SentOffsets, TopicPartition};
 use crate::io::{ConnId, Origin, ShardId};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
-use crate::partition::request::{
-    FetchParams, FetchResult, PartitionRequest, PartitionResponse, ReplyTo, RoutedRequest,
-};
+use crate::partition::request::{FetchParams, PartitionRequest, PartitionResponse, ReplyTo, RoutedRequest};
 use crate::request::Header;
 use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
@@ -232,10 +230,7 @@ impl<C: Chunk> PendingRequests<C> {
             }
         }
 
-        let SentOffsets { high_watermark, last_stable_offset, log_start } = sent;
-        let unchanged =
-            FetchResult { high_watermark, last_stable_offset, log_start, ..FetchResult::failed(ErrorCode::None) };
-        pending.slots.push(Some(PartitionResponse::Fetch(unchanged)));
+        pending.slots.push(Some(PartitionResponse::Fetch(sent.to_result())));
         fetch.fetch_partitions.push((partition, position));
         if let Some(owner) = owner.filter(|owner| !fetch.delaying_shards.contains(owner)) {
             fetch.delaying_shards.push(owner);

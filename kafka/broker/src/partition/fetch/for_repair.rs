@@ -8,17 +8,12 @@ use crate::partition::replica::status::Health;
 use crate::partition::request::{FetchHint, FetchParams, FetchResult};
 use crate::store::{ReadRange, Storage};
 use protocol::ErrorCode;
+use protocol::internal::fetch::{CompactionLimits, FetchOffsets};
 
 /// Serves another replica's [repair](crate::partition::repair) with any durable records, whatever this replica's role.
 ///
-/// The repairing replica decides whether the records fit its log, so some fields of the result have another meaning:
-///
-/// | Field | Value |
-/// |---|---|
-/// | diverging epoch | The highest epoch up to the requested one, with its end offset |
-/// | last stable offset | The log end offset |
-/// | high watermark, with OFFSET_OUT_OF_RANGE | The first offset that was never compacted, or that no extent of a backup has |
-/// | last stable offset, with OFFSET_OUT_OF_RANGE | The offset below which the backup allows compaction |
+/// The repairing replica decides whether the records fit its log. So in place of a diverging epoch, the result has
+/// the highest epoch up to the requested one, with its end offset.
 pub(super) fn read_for_repair<S: Storage>(
     store: &mut S,
     partition: &Partition<S::Chunk>,
@@ -43,17 +38,17 @@ pub(super) fn read_for_repair<S: Storage>(
     if !matches!(partition.locate(offset), Location::Local(_)) || offset >= offsets.durable() {
         let first_dirty = store.first_dirty_offset(partition.log).max(offsets.log_start_before_loss().0);
         let first_dirty = first_dirty.min(partition.backup_tombstone_limit().0);
+        let limits = CompactionLimits { first_dirty, backup_limit: partition.backup_compaction_limit().0 };
         return Ok(LogRead::Done(FetchResult {
             log_start,
-            high_watermark: first_dirty,
-            last_stable_offset: partition.backup_compaction_limit().0,
+            offsets: FetchOffsets::RepairOutOfRange(limits),
             ..FetchResult::failed(ErrorCode::OffsetOutOfRange)
         }));
     }
 
     // Without an error code, `failed` is an empty result.
     let result = FetchResult {
-        last_stable_offset: offsets.log_end().0,
+        offsets: FetchOffsets::Repair { log_end: offsets.log_end().0 },
         log_start,
         diverging_epoch: store.end_offset_for_epoch(partition.log, params.last_fetched_epoch),
         hint: partition.repair.data_loss_epoch().map_or(FetchHint::None, FetchHint::DataLossEpoch),

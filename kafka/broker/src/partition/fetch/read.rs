@@ -8,6 +8,7 @@ use crate::partition::request::{FetchClient, FetchHint, FetchParams, FetchResult
 use crate::store::{Chunk, LogId, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
 use protocol::batch::{ProducerBatch, iter_batches};
+use protocol::internal::fetch::FetchOffsets;
 
 pub(super) enum LogRead<C> {
     Done(FetchResult<C>),
@@ -167,12 +168,14 @@ fn result_without_records<S: Storage>(
     let Offset(high_watermark) = offsets.high_watermark();
     let data_loss_epoch = partition.repair.data_loss_epoch().filter(|_| is_follower);
     let publishes_early = marks::planted!("broker: publish the high watermark early");
-    // To a follower of a tiered log, the last stable offset field reports how far the log is uploaded.
-    let stable = if is_follower { partition.tiered_end_for_followers() } else { partition.last_stable_offset() };
+    let published = if publishes_early { offsets.log_end().0 } else { high_watermark };
     FetchResult {
         code: ErrorCode::None,
-        high_watermark: if publishes_early { offsets.log_end().0 } else { high_watermark },
-        last_stable_offset: stable.0,
+        offsets: if is_follower {
+            FetchOffsets::Follower { high_watermark: published, tiered_end: partition.tiered_end_for_followers().0 }
+        } else {
+            FetchOffsets::Consumer { high_watermark: published, last_stable_offset: partition.last_stable_offset().0 }
+        },
         // Followers must not delete the records of segments that this replica has lost.
         log_start: if is_follower { offsets.log_start_before_loss().0 } else { partition.visible_log_start().0 },
         diverging_epoch: diverging_epoch(store, partition, params),

@@ -18,6 +18,7 @@ use crate::replication::repair::{BUCKET, MissingRange, PeerFailure, Repair, Stat
 use crate::store::{RepairError, RepairEvent, RepairPolicy, Storage};
 use protocol::ErrorCode;
 use protocol::batch::{ProducerBatch, iter_batches};
+use protocol::internal::fetch::FetchOffsets;
 use protocol::messages::fetch::PartitionData;
 use protocol::strays::{Cause, StrayReason};
 
@@ -155,7 +156,8 @@ impl<S: Storage> Repairs<'_, S> {
                 partition.name,
                 key.index
             );
-            if response.last_stable_offset < range.offsets.end { PeerFailure::Partial } else { PeerFailure::Unusable }
+            let peer_log_end = FetchOffsets::decode_repair_log_end(response);
+            if peer_log_end < range.offsets.end { PeerFailure::Partial } else { PeerFailure::Unusable }
         })
     }
 

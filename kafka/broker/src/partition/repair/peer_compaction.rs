@@ -12,9 +12,10 @@ use crate::partition::PartitionKey;
 use crate::partition::replicas::{FollowUp, PeerLimits};
 use crate::store::Storage;
 use protocol::ErrorCode;
+use protocol::internal::fetch::FetchOffsets;
 use protocol::messages::fetch::PartitionData;
 
-/// No log has this offset, so the response is OFFSET_OUT_OF_RANGE. Its high watermark field has the first dirty offset.
+/// No log has this offset, so the response is OFFSET_OUT_OF_RANGE. It has the peer's compaction limits.
 const NO_OFFSET: i64 = -1;
 
 /// A compaction pass that waits for the other replicas' responses.
@@ -75,13 +76,12 @@ impl<S: Storage> Repairs<'_, S> {
             return;
         };
         let response = response.filter(|it| it.error_code == ErrorCode::OffsetOutOfRange.code());
+        let reported = response.map(FetchOffsets::decode_compaction_limits);
         let pending = &mut self.state.pending_compactions[index];
         let limits = &mut pending.limits;
-        limits.first_dirty = limits.first_dirty.min(Offset(response.map_or(0, |it| it.high_watermark)));
+        limits.first_dirty = limits.first_dirty.min(Offset(reported.map_or(0, |it| it.first_dirty)));
         if pending.leader == Some(fetch.peer) {
-            // Version 0.4 sends -1.
-            let limit_of = |offset: i64| if offset < 0 { Offset::MAX } else { Offset(offset) };
-            limits.backup_limit = response.map(|it| limit_of(it.last_stable_offset));
+            limits.backup_limit = reported.map(|it| Offset(it.backup_limit));
         }
         pending.in_flight -= 1;
         self.compact_if_complete(index);

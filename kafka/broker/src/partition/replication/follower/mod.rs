@@ -33,6 +33,7 @@ use crate::replication::session::{has_error_or_divergence, offset_and_epochs};
 use crate::store::{AppendError, FollowerAppendError, Storage, append_error_message};
 use decide::ResponseKind;
 use protocol::ErrorCode;
+use protocol::internal::fetch::FetchOffsets;
 use protocol::messages::fetch::{FetchPartition, PartitionData};
 use protocol::strays::{Cause, StrayReason};
 
@@ -144,8 +145,7 @@ impl<S: Storage> Partitions<S> {
             self.report(key, Change::SourceResponded(response));
         } else {
             if !has_error_or_divergence(response) {
-                // The leader of a tiered log reports in this field how far the log is uploaded.
-                partition.record_leader_tiered_end(Offset(response.last_stable_offset));
+                partition.record_leader_tiered_end(Offset(FetchOffsets::decode_tiered_end(response)));
             }
             self.apply_leader_offsets(key, LeaderEpoch(request.current_leader_epoch), Offset::MAX, response);
         }

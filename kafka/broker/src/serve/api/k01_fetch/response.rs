@@ -199,6 +199,7 @@ fn partition_data<C: Chunk>(
         ErrorCode::KafkaStorageError if fetch.version < STORAGE_ERROR_SINCE => ErrorCode::NotLeaderOrFollower,
         code => code,
     };
+    let offsets = result.offsets.encode();
     let diverging_epoch = result.diverging_epoch.map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset });
     let aborted = result.aborted.iter().filter(|_| bytes > 0).map(|transaction| AbortedTransaction {
         producer_id: transaction.producer_id,
@@ -208,8 +209,8 @@ fn partition_data<C: Chunk>(
     PartitionData {
         partition_index,
         error_code: code.code(),
-        high_watermark: result.high_watermark,
-        last_stable_offset: result.last_stable_offset,
+        high_watermark: offsets.high_watermark,
+        last_stable_offset: offsets.last_stable_offset,
         log_start_offset: result.log_start,
         diverging_epoch: diverging_epoch.unwrap_or_default(),
         aborted_transactions: (fetch.read_committed || code != ErrorCode::None).then(|| aborted.collect()),

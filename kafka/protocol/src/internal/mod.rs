@@ -1,0 +1,3 @@
+//! Ringlog's extensions to Kafka's protocol. Only Ringlog's own crates use this module; it is not a stable API.
+
+pub mod fetch;

@@ -4,14 +4,14 @@
 //! `__transaction_state`, which a region failover needs. Kafka and older releases skip the field.
 //!
 //! ```text
-//! tag 7000 of the request:  milliseconds i64 × markers
+//! milliseconds i64 × markers
 //! ```
 
+use crate::internal::tags::DECISION_TIMES;
 use crate::messages::WriteTxnMarkersRequest;
 use crate::writer::Sink;
 use crate::{DecodeError, EncodeError, Reader, Writer};
 
-const TAG: u32 = 7_000;
 const FLEXIBLE_SINCE: i16 = 1;
 
 /// Appends the request with one time for each marker.
@@ -25,7 +25,7 @@ pub fn encode(
         return request.encode(writer, version);
     }
     writer.put(&before_tags(request, version)?);
-    [1, TAG, size_of_val(times) as u32].into_iter().for_each(|number| writer.varint(number));
+    [1, DECISION_TIMES, size_of_val(times) as u32].into_iter().for_each(|number| writer.varint(number));
     times.iter().for_each(|ms| writer.i64(*ms));
     Ok(())
 }
@@ -43,10 +43,10 @@ pub fn decode<'a>(
         && before_tags(&request, version).is_ok_and(|bytes| again.take(bytes.len()).is_ok_and(|it| *it == bytes))
         && again
             .tags(|field, tag| {
-                while tag == TAG && field.remaining() > 0 {
+                while tag == DECISION_TIMES && field.remaining() > 0 {
                     times.push(field.i64()?);
                 }
-                Ok(tag == TAG)
+                Ok(tag == DECISION_TIMES)
             })
             .is_ok();
     Ok((request, if is_read { times } else { Vec::new() }))

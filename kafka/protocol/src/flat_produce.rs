@@ -4,6 +4,7 @@
 //! the two in all versions, errors included.
 
 use crate::error::{DecodeError, EncodeError};
+use crate::internal::tags;
 use crate::messages::keys::ApiKey;
 use crate::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use crate::reader::Reader;
@@ -17,8 +18,6 @@ pub const TOPIC_IDS_SINCE: i16 = 13;
 /// The smallest encodings of a topic and of a partition, which bound the counts that a request may claim.
 const TOPIC_BYTES_MIN: usize = 3;
 const PARTITION_BYTES_MIN: usize = 6;
-
-const MIRROR_AT_TAG: u32 = 7000;
 
 /// The topics and partitions of one request, in request order. It does not borrow the frame.
 #[derive(Debug, Default)]
@@ -122,10 +121,10 @@ impl FlatProduce {
             let (records, mut mirror_at) = (r.position() - size..r.position(), -1);
             if flexible {
                 r.tags(|r, tag| {
-                    if tag == MIRROR_AT_TAG {
+                    if tag == tags::MIRROR_AT {
                         mirror_at = r.i64()?;
                     }
-                    Ok(tag == MIRROR_AT_TAG)
+                    Ok(tag == tags::MIRROR_AT)
                 })?;
             }
             self.partitions.push(FlatPartition { index, records, mirror_at });

@@ -9,6 +9,7 @@
 //! ```
 
 use crate::error::{DecodeError, EncodeError};
+use crate::internal::tags;
 use crate::messages::*;
 use crate::reader::Reader;
 use crate::uuid::Uuid;
@@ -39,20 +40,17 @@ pub struct Note {
 }
 
 impl Note {
-    /// Far above any that Kafka will use.
-    const TAG: u32 = 7000;
-
     /// Reads the fields of a NoOpRecord.
     fn decode(r: &mut Reader<'_>) -> Result<Option<Note>, DecodeError> {
         let mut note = None;
         r.tags(|r, tag| {
-            if tag == Note::TAG {
+            if tag == tags::NOTE {
                 let cluster_id = r.string(true)?.into_owned();
                 let deleted_topics = (1..r.varint()?).map(|_| r.uuid()).collect::<Result<_, _>>()?;
                 r.skip_tags()?;
                 note = Some(Note { cluster_id, deleted_topics });
             }
-            Ok(tag == Note::TAG)
+            Ok(tag == tags::NOTE)
         })?;
         Ok(note)
     }
@@ -61,7 +59,7 @@ impl Note {
 impl Wire for Note {
     fn write<S: Sink + ?Sized>(&self, s: &mut S, _: i16) -> Result<(), EncodeError> {
         s.varint(1);
-        let start = s.begin_tag(Note::TAG);
+        let start = s.begin_tag(tags::NOTE);
         s.string(&self.cluster_id, true)?;
         s.length(self.deleted_topics.len(), true)?;
         self.deleted_topics.iter().for_each(|id| s.uuid(*id));

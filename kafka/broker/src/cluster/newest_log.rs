@@ -3,16 +3,16 @@
 //! Every node that runs sends Fetch requests, which say where its log ends. Of two logs, the one with the greater end has all that the
 //! other has committed. Brokers cannot be fetched from, so the node with the newest log is asked to send its metadata, as a snapshot.
 //!
-//! Each [`MetadataChunk`] of that is a [tagged field](crate::controller::tagged) of a FetchSnapshot request without
+//! Each [`MetadataChunk`] of that is a [tagged field](protocol::internal::tags::METADATA_CHUNK) of a FetchSnapshot request without
 //! topics:
 //!
 //! ```text
 //! node id i32 | epoch i32 | end offset i64 | position i64 | size i64 | bytes        big-endian
 //! ```
 
-use crate::controller::tagged;
 use crate::io::Timer;
 use crate::metadata::recovery::Recovery;
+use protocol::internal::tags;
 use protocol::messages::FetchSnapshotRequest;
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 use raft::OffsetAndEpoch;
@@ -163,14 +163,14 @@ impl<'a> MetadataChunk<'a> {
         let mut plain = Writer::new();
         FetchSnapshotRequest::default().encode(&mut plain, version)?;
         let mut body = plain.as_bytes().to_vec();
-        tagged::append(&mut body, FIXED_BYTES, &field.concat());
+        tags::append(tags::METADATA_CHUNK, &mut body, FIXED_BYTES, &field.concat());
         writer.put_encoded(&body);
         Ok(())
     }
 
     /// Reads the body of a FetchSnapshot request without topics.
     pub(crate) fn decode(body: &mut Reader<'a>) -> Result<Option<MetadataChunk<'a>>, DecodeError> {
-        let Some(mut field) = tagged::find(body, FIXED_BYTES)? else { return Ok(None) };
+        let Some(mut field) = tags::find(tags::METADATA_CHUNK, body, FIXED_BYTES)? else { return Ok(None) };
         let (node, end) = (field.i32()?, OffsetAndEpoch { epoch: field.i32()?, offset: field.i64()? });
         let (position, size_bytes) = (field.i64()?.cast_unsigned(), field.i64()?.cast_unsigned());
         let rest = field.remaining();

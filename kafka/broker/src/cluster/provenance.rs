@@ -1,12 +1,12 @@
-//! What a Ringlog node says about itself and its metadata log, in a [tagged field](crate::controller::tagged) of its requests to the
+//! What a Ringlog node says about itself and its metadata log, in a [tagged field](protocol::internal::tags::PROVENANCE) of its requests to the
 //! quorum. Kafka and releases up to 0.3 neither send nor read it. `membership::screen` acts on it.
 //!
 //! ```text
 //! origin i64 | committed epoch i32 | committed offset i64 | count i8 | that many incarnation ids 16 | address        big-endian
 //! ```
 
-use crate::controller::tagged;
 use protocol::batch::BatchView;
+use protocol::internal::tags;
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, Uuid, Writer};
 use raft::{OffsetAndEpoch, Request};
 
@@ -69,7 +69,7 @@ impl Provenance {
         field.extend(self.address.iter().flat_map(|address| address.bytes()));
 
         let mut body = plain.as_bytes().to_vec();
-        tagged::append(&mut body, count_at, &field);
+        tags::append(tags::PROVENANCE, &mut body, count_at, &field);
         writer.put_encoded(&body);
         Ok(())
     }
@@ -81,7 +81,7 @@ impl Provenance {
         version: i16,
     ) -> Result<Option<Provenance>, DecodeError> {
         let Some(count_at) = count_position(request, version) else { return Ok(None) };
-        let Some(mut field) = tagged::find(body, count_at)? else { return Ok(None) };
+        let Some(mut field) = tags::find(tags::PROVENANCE, body, count_at)? else { return Ok(None) };
 
         let origin = Some(field.i64()?.cast_unsigned()).filter(|id| *id != 0);
         let committed = OffsetAndEpoch { epoch: field.i32()?, offset: field.i64()? };

@@ -1,7 +1,7 @@
 //! The active controller's comparison of the brokers' clocks and its own. `cluster::clock` has a node's reaction to the
 //! result.
 //!
-//! Both directions are a [tagged field](super::tagged) of BrokerHeartbeat, big-endian; further bytes are ignored:
+//! Both directions are a [tagged field](protocol::internal::tags) of BrokerHeartbeat, big-endian; further bytes are ignored:
 //!
 //! ```text
 //! request:  system time i64 | monotonic time i64 | is outvoted i8
@@ -9,10 +9,10 @@
 //! ```
 
 use super::disk_report::FIXED_BYTES;
-use super::tagged;
 use crate::io::Now;
 use crate::limits::CLOCK_TOLERANCE_MS;
 use crate::metadata::MetadataImage;
+use protocol::internal::tags;
 use protocol::messages::BrokerHeartbeatResponse;
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 use std::collections::BTreeMap;
@@ -99,12 +99,12 @@ impl Reading {
     pub(crate) fn append_to(self, body: &mut Vec<u8>) {
         let Reading { system, is_outvoted } = self;
         let field: [&[u8]; 3] = [&system.wall_ms.to_be_bytes(), &system.mono_ms.to_be_bytes(), &[is_outvoted.into()]];
-        tagged::append(body, FIXED_BYTES, &field.concat());
+        tags::append(tags::CLOCK_READING, body, FIXED_BYTES, &field.concat());
     }
 
     /// Reads the body of a heartbeat.
     pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Option<Reading>, DecodeError> {
-        let Some(mut field) = tagged::find(body, FIXED_BYTES)? else { return Ok(None) };
+        let Some(mut field) = tags::find(tags::CLOCK_READING, body, FIXED_BYTES)? else { return Ok(None) };
         let system = Now { wall_ms: field.i64()?, mono_ms: field.i64()?.cast_unsigned() };
         Ok(Some(Reading { system, is_outvoted: field.bool()? }))
     }
@@ -123,14 +123,14 @@ impl TimedResponse {
         let mut plain = Writer::new();
         self.response.encode(&mut plain, version)?;
         let mut body = plain.as_bytes().to_vec();
-        tagged::append(&mut body, RESPONSE_FIXED_BYTES, &field.concat());
+        tags::append(tags::CLOCK_VERDICT, &mut body, RESPONSE_FIXED_BYTES, &field.concat());
         writer.put_encoded(&body);
         Ok(())
     }
 
     /// `sent_ms` and `verdict`, from the body of a response. Kafka and earlier releases send neither.
     pub(crate) fn decode_verdict(body: &mut Reader<'_>) -> Result<Option<(u64, Verdict)>, DecodeError> {
-        let Some(mut field) = tagged::find(body, RESPONSE_FIXED_BYTES)? else { return Ok(None) };
+        let Some(mut field) = tags::find(tags::CLOCK_VERDICT, body, RESPONSE_FIXED_BYTES)? else { return Ok(None) };
         let sent_ms = field.i64()?.cast_unsigned();
         let verdict = match (field.i8()?, field.i64()?) {
             (0, wall_ms) => Verdict::Agreed { wall_ms },

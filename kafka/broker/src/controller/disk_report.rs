@@ -1,15 +1,14 @@
-//! The state of a broker's disks and links, which it sends in tagged field 7000 of BrokerHeartbeat. Kafka's controller
+//! The state of a broker's disks and links, which it sends in a tagged field of BrokerHeartbeat. Kafka's controller
 //! ignores the field.
 //!
 //! ```text
 //! is unwritable i8 | is hanging i8 | flush latency in milliseconds i64 | is cut off i8     big-endian; further bytes are ignored
 //! ```
 
+use protocol::internal::tags;
 use protocol::messages::BrokerHeartbeatRequest;
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 
-const TAG: u32 = 7000;
-const SIZE_BYTES: u8 = 11;
 /// The size of the request's fields before the count of tagged fields, in every version.
 pub(crate) const FIXED_BYTES: usize = 22;
 
@@ -39,37 +38,25 @@ impl DiskReport {
         request.encode(&mut plain, version)?;
         let Ok(mut bytes) = plain.into_bytes() else { unreachable!("a heartbeat has no records") };
 
-        bytes[FIXED_BYTES] += 1;
-        bytes.extend([
-            TAG as u8 | 0x80,
-            (TAG >> 7) as u8,
-            SIZE_BYTES,
-            self.is_unwritable.into(),
-            self.is_hanging.into(),
-        ]);
-        bytes.extend(self.latency_ms.to_be_bytes());
-        bytes.push(self.is_cut_off.into());
+        let mut field = vec![u8::from(self.is_unwritable), u8::from(self.is_hanging)];
+        field.extend(self.latency_ms.to_be_bytes());
+        field.push(self.is_cut_off.into());
+        tags::append(tags::DISK_REPORT, &mut bytes, FIXED_BYTES, &field);
         writer.put_encoded(&bytes);
         Ok(())
     }
 
     /// Reads the body of a heartbeat.
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<DiskReport, DecodeError> {
-        reader.take(FIXED_BYTES)?;
-        let mut report = DiskReport::default();
-        for _ in 0..reader.varint()? {
-            let (tag, size) = (reader.varint()?, reader.varint()?);
-            let mut field = Reader::new(reader.take(size as usize)?);
-            if tag == TAG {
-                report = DiskReport {
-                    is_unwritable: field.bool()?,
-                    is_hanging: field.bool()?,
-                    latency_ms: field.i64()?.unsigned_abs(),
-                    is_cut_off: field.bool().unwrap_or(false),
-                };
-            }
-        }
-        Ok(report)
+        let Some(mut field) = tags::find(tags::DISK_REPORT, reader, FIXED_BYTES)? else {
+            return Ok(DiskReport::default());
+        };
+        Ok(DiskReport {
+            is_unwritable: field.bool()?,
+            is_hanging: field.bool()?,
+            latency_ms: field.i64()?.unsigned_abs(),
+            is_cut_off: field.bool().unwrap_or(false),
+        })
     }
 }
 
@@ -90,6 +77,7 @@ mod tests {
             report.encode(&request, &mut writer, version).unwrap();
             let bytes = writer.into_bytes().unwrap();
 
+            assert!(bytes.ends_with(&[0xd8, 0x36, 11, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0xbc, 1]));
             assert_eq!(DiskReport::decode(&mut Reader::new(&bytes)), Ok(report));
             assert_eq!(BrokerHeartbeatRequest::decode(&mut Reader::new(&bytes), version), Ok(request));
         }

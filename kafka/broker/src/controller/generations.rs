@@ -20,8 +20,6 @@ use protocol::btree::CollectBTree;
 use protocol::{Reader, Uuid};
 use std::collections::BTreeMap;
 
-/// The tag of their field in BrokerHeartbeat and BrokerRegistration.
-pub(crate) const TAG: u32 = 7200;
 /// The id of the nonexistent broker under which they are stored.
 pub(super) const RESOURCE: &str = "-1";
 const STORE_EVERY_MS: u64 = 60_000;

@@ -1,16 +1,14 @@
-//! The history of a broker's log directories, which it sends in tagged field 7000 of BrokerRegistration. Their
-//! [`generations`] follow in another tagged field. Kafka's controller ignores both.
+//! The history of a broker's log directories, which it sends in a tagged field of BrokerRegistration. Their
+//! [`Generations`] follow in another tagged field. Kafka's controller ignores both.
 //!
 //! ```text
 //! is outdated i8 | the incarnation id of each earlier process 16, newest first
 //! ```
 
-use super::generations::{self, Generations};
-use super::tagged;
+use super::generations::Generations;
+use protocol::internal::tags;
 use protocol::messages::BrokerRegistrationRequest;
 use protocol::{DecodeError, EncodeError, Reader, Uuid, Writer};
-
-const TAG: u32 = 7000;
 
 const _: () = assert!(BrokerRegistrationRequest::VERSIONS.max == 4, "check that the new version has no tagged field");
 
@@ -40,8 +38,8 @@ impl History {
         let mut body = untagged(request, version)?;
         let count_at = body.len();
         body.push(0);
-        tagged::append_as(TAG, &mut body, count_at, &field);
-        tagged::append_as(generations::TAG, &mut body, count_at, &self.generations.encode());
+        tags::append(tags::DIRECTORY_HISTORY, &mut body, count_at, &field);
+        tags::append(tags::DIRECTORY_GENERATIONS, &mut body, count_at, &self.generations.encode());
         writer.put_encoded(&body);
         Ok(())
     }
@@ -61,11 +59,11 @@ impl History {
         for _ in 0..reader.varint()? {
             let (tag, size) = (reader.varint()?, reader.varint()?);
             match (tag, reader.take(size as usize)?) {
-                (TAG, [is_outdated, ids @ ..]) => {
+                (tags::DIRECTORY_HISTORY, [is_outdated, ids @ ..]) => {
                     let incarnations = ids.as_chunks().0.iter().copied().map(Uuid).collect();
                     history = Some(History { is_outdated: *is_outdated != 0, incarnations, ..History::default() });
                 }
-                (generations::TAG, field) => {
+                (tags::DIRECTORY_GENERATIONS, field) => {
                     history = history.map(|it| History { generations: Generations::decode(Reader::new(field)), ..it });
                 }
                 _ => {}
@@ -87,13 +85,14 @@ fn untagged(request: &BrokerRegistrationRequest<'_>, version: i16) -> Result<Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::generations::Generation;
 
     #[test]
     fn a_history_round_trips_and_leaves_the_registration_as_it_was() {
         let history = History {
             is_outdated: true,
             incarnations: (0..20).map(|byte| Uuid([byte; 16])).collect(),
-            generations: Generations([(Uuid([7; 16]), generations::Generation { broker_epoch: 8, count: 9 })].into()),
+            generations: Generations([(Uuid([7; 16]), Generation { broker_epoch: 8, count: 9 })].into()),
         };
         let request = BrokerRegistrationRequest { broker_id: 3, ..Default::default() };
         for version in 0..=4 {

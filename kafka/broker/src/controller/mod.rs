@@ -20,7 +20,6 @@ pub mod producer_ids;
 pub mod recovery;
 pub(crate) mod restore_steps;
 pub mod sessions;
-pub(crate) mod tagged;
 
 pub use crate::random;
 

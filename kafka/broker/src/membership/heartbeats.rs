@@ -8,13 +8,14 @@ use crate::cluster::links::Channel;
 use crate::cluster::member::check_levels;
 use crate::cluster::{NO_CONTROLLER, tiered};
 use crate::config::{Layers, Source, Values, topic};
+use crate::controller::Controller;
 use crate::controller::disk_report::FIXED_BYTES;
-use crate::controller::{Controller, generations, tagged};
 use crate::io::Timer;
 use crate::limits::{CONTROLLER_WAIT_MS, PROPOSAL_RETRY_MS};
 use crate::metadata::MetadataImage;
 use crate::metadata::features::ELR_VERSION;
 use crate::settings::ClusterSettings;
+use protocol::internal::tags;
 use raft::VoterSet;
 use std::sync::Arc;
 
@@ -107,7 +108,7 @@ impl Membership {
             // copy.
             let flushed = image.has_peers().then(|| member.probe_files.flushed(&cluster.directory_ids));
             let heartbeat = super::clock::with_field(heartbeat, move |body| {
-                tagged::append_as(generations::TAG, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
+                tags::append(tags::DIRECTORY_GENERATIONS, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
             });
             cx.links.call(to, Channel::Heartbeats, heartbeat, MemberCall::Heartbeat, deadline_ms);
         } else if member.epoch.is_none() && cluster.is_broker && has_caught_up && member.is_due(image, cluster, timer) {

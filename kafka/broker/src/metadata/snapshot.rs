@@ -5,6 +5,7 @@ use super::MetadataImage;
 use super::batches::{Batches, NO_TIMESTAMP};
 use super::replay::ReplayError;
 use protocol::batch::{BatchView, Limits, iter_batches};
+use protocol::internal::tags;
 use protocol::messages::SnapshotFooterRecord;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
 
@@ -13,9 +14,12 @@ const HEADER: i16 = 3;
 /// Its value up to the origin, which is a tagged field that Kafka and earlier releases skip.
 ///
 /// ```text
-/// version 0 i16 | no timestamp i64 | one field | tag 7100 varint | size 8
+/// version 0 i16 | no timestamp i64 | one field | tag varint | size 8
 /// ```
-const HEADER_WITH_ORIGIN: [u8; 14] = [0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, 0xbc, 0x37, 8];
+const HEADER_WITH_ORIGIN: [u8; 14] = {
+    let (low, high) = (tags::SNAPSHOT_ORIGIN as u8 | 0x80, (tags::SNAPSHOT_ORIGIN >> 7) as u8);
+    [0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, low, high, 8]
+};
 
 /// Which part of the log a snapshot covers. Of two the greater is the newer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,6 @@
 //! Replica reports: what a Ringlog broker reports to a Ringlog controller about its replicas, beyond Kafka's protocol.
 //!
-//! They travel in tagged field 7000 of an AssignReplicasToDirs request that assigns nothing. Other controllers ignore the field.
+//! They travel in a tagged field of an AssignReplicasToDirs request that assigns nothing. Other controllers ignore the field.
 //!
 //! ```text
 //! for each replica: topic id 16 | partition i32 | leader epoch i32 | kind i8                         big-endian
@@ -9,9 +9,8 @@
 //! ```
 
 use crate::PartitionKey;
+use protocol::internal::tags;
 use protocol::{DecodeError, Reader, Writer};
-
-const TAG: u32 = 7000;
 
 /// One replica's report. It is valid only in `leader_epoch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,35 +88,21 @@ pub(crate) fn encode(writer: &mut Writer, broker_id: i32, broker_epoch: i64, rep
         }
     }
 
-    writer.put_encoded(&broker_id.to_be_bytes());
-    writer.put_encoded(&broker_epoch.to_be_bytes());
-    // An empty compact array of directories, then one tagged field.
-    [1, 1, TAG, field.len() as u32].into_iter().for_each(|number| put_varint(writer, number));
-    writer.put_encoded(&field);
-}
-
-fn put_varint(writer: &mut Writer, mut number: u32) {
-    while number >= 0x80 {
-        writer.put_encoded(&[number as u8 | 0x80]);
-        number >>= 7;
-    }
-    writer.put_encoded(&[number as u8]);
+    let mut body = broker_id.to_be_bytes().to_vec();
+    body.extend(broker_epoch.to_be_bytes());
+    // An empty compact array of directories, and the count of tagged fields.
+    body.extend([1, 0]);
+    let count_at = body.len() - 1;
+    tags::append(tags::REPLICA_REPORTS, &mut body, count_at, &field);
+    writer.put_encoded(&body);
 }
 
 /// Reads the body of a request that assigns nothing. Reports from the first unknown kind on are ignored.
 pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Vec<Report>, DecodeError> {
     let (_broker_id, _broker_epoch, _directories) = (reader.i32()?, reader.i64()?, reader.varint()?);
-    let mut field: &[u8] = &[];
-    for _ in 0..reader.varint()? {
-        let (tag, size) = (reader.varint()?, reader.varint()?);
-        let bytes = reader.take(size as usize)?;
-        if tag == TAG {
-            field = bytes;
-        }
-    }
-
-    let (mut reader, mut reports) = (Reader::new(field), Vec::new());
-    while reader.position() < field.len() {
+    let mut reports = Vec::new();
+    let Some(mut reader) = tags::find(tags::REPLICA_REPORTS, reader, 0)? else { return Ok(reports) };
+    while reader.remaining() > 0 {
         let (key, leader_epoch) = (PartitionKey { topic: reader.uuid()?, index: reader.i32()? }, reader.i32()?);
         let kind = match reader.i8()? {
             0 => Kind::Log(decode_log(&mut reader)?),

@@ -10,12 +10,12 @@
 use super::controller_request::{Change, ControllerResponse, Planning};
 use crate::controller::clocks::{Reading, TimedResponse};
 use crate::controller::disk_report::{DiskReport, FIXED_BYTES};
-use crate::controller::generations::{self, Generations};
+use crate::controller::generations::Generations;
 use crate::controller::plan::Plan;
-use crate::controller::tagged;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
 use protocol::ErrorCode;
+use protocol::internal::tags;
 use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 /// Handles a broker's heartbeat.
@@ -25,7 +25,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     if plan.check_broker_epoch(body.broker_id, body.broker_epoch).is_ok() {
         let report = request.body(|reader, _| DiskReport::decode(reader))?;
         planning.controller.sessions.touch(plan.image(), body.broker_id, None, planning.now.mono_ms).disks = report;
-        let field = request.body(|reader, _| tagged::find_as(generations::TAG, reader, FIXED_BYTES))?;
+        let field = request.body(|reader, _| tags::find(tags::DIRECTORY_GENERATIONS, reader, FIXED_BYTES))?;
         planning.controller.generations.note(body.broker_id, field.map(Generations::decode).unwrap_or_default());
     }
 

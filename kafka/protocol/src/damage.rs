@@ -3,10 +3,11 @@
 //!
 //! The only key of a request is a [`Request`], and the entry names of its response are lines. Readers skip lines that they do not know.
 
+use crate::internal::calls::PrivateCall;
 use std::ops::Range;
 
 /// The name of the resource.
-pub const RESOURCE_NAME: &str = "damage";
+pub const RESOURCE_NAME: &str = PrivateCall::Damage.name();
 
 /// What is requested.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,19 +4,20 @@
 //! they do not know. Kafka and older releases reject the resource type, so callers must be able to do without.
 
 use crate::batch::Marker;
+use crate::internal::calls::{self, PrivateCall};
 
 /// The resource type.
-pub const RESOURCE_TYPE: i8 = 70;
+pub const RESOURCE_TYPE: i8 = calls::RESOURCE_TYPE;
 /// The resource that lists changed topics to a follower region.
-pub const CATALOG: &str = "catalog";
+pub const CATALOG: &str = PrivateCall::Catalog.name();
 /// The resource that gives a follower region the primary's group settings, ACLs, users and quotas.
-pub const CLIENTS: &str = "clients";
+pub const CLIENTS: &str = PrivateCall::Clients.name();
 /// The resource that lists `MECHANISM HASH USER` for each SCRAM credential. The hash is of its salt, which any client may learn.
-pub const SALTS: &str = "salts";
+pub const SALTS: &str = PrivateCall::Salts.name();
 /// The resource by which a follower's controller sends its [`Report`] to the primary's.
-pub const REPORT: &str = "report";
+pub const REPORT: &str = PrivateCall::RegionReport.name();
 /// The resource that returns the active controller's reports: its own in a follower, its followers' in a primary.
-pub const STATUS: &str = "status";
+pub const STATUS: &str = PrivateCall::RegionStatus.name();
 
 /// A follower's replica of its primary's `__transaction_state`.
 pub const SHADOW_TRANSACTIONS: &str = "__ringlog_region_transactions";

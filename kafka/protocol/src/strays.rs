@@ -5,10 +5,11 @@
 //! Brokers list and delete them through a DescribeConfigs resource of the private type [`RESOURCE_TYPE`](crate::region::RESOURCE_TYPE).
 //! A request without keys lists them, and each entry name of the response is a [`Stray`]. A request with a key deletes that path.
 
+use crate::internal::calls::PrivateCall;
 use std::fmt;
 
 /// The name of the resource.
-pub const RESOURCE_NAME: &str = "strays";
+pub const RESOURCE_NAME: &str = PrivateCall::Strays.name();
 
 /// Tells a label from the random ids of Kafka and older releases.
 const MAGIC: [u8; 3] = *b"rlg";

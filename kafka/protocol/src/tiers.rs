@@ -3,8 +3,10 @@
 //! It is a DescribeConfigs resource of the private type [`RESOURCE_TYPE`](crate::region::RESOURCE_TYPE). The request's first key is
 //! a [`Request`] for one shard, and the entry names of the response are the lines of that shard's [`Report`].
 
+use crate::internal::calls::PrivateCall;
+
 /// The name of the resource.
-pub const RESOURCE_NAME: &str = "tiers";
+pub const RESOURCE_NAME: &str = PrivateCall::Tiers.name();
 
 /// To request a restore point, IncrementalAlterConfigs sets [`POINT_REQUEST_KEY`] of the broker with this name.
 pub const BACKUP_RESOURCE: &str = "-3";

@@ -3,8 +3,10 @@
 //! It is a DescribeConfigs resource of the private type [`RESOURCE_TYPE`](crate::region::RESOURCE_TYPE). The request's first key is
 //! a shard's index. The entry names of the response are the node's shard count, and then a line for each topic with traffic.
 
+use crate::internal::calls::PrivateCall;
+
 /// The name of the resource.
-pub const RESOURCE_NAME: &str = "traffic";
+pub const RESOURCE_NAME: &str = PrivateCall::Traffic.name();
 
 /// A topic's counters. They restart with the node, and a replica that moves away takes its share of what was produced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

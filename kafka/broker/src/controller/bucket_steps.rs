@@ -4,8 +4,8 @@
 //! Like a [restore's steps](super::restore_steps), each is a resource of a private type in an IncrementalAlterConfigs request,
 //! and can be repeated.
 
+use protocol::internal::calls::PrivateStep;
 use protocol::messages::incremental_alter_configs::AlterConfigsResource;
-use protocol::region::RESOURCE_TYPE;
 use tiering::history::Token;
 
 /// One step.
@@ -40,14 +40,12 @@ impl BucketStep {
             BucketStep::BeginPurge => "begin-purge".to_owned(),
             BucketStep::EndPurge => "end-purge".to_owned(),
         };
-        let resource_name = format!("bucket {text}").into();
-        AlterConfigsResource { resource_type: RESOURCE_TYPE, resource_name, configs: Default::default() }
+        PrivateStep::Bucket.resource(&text, Vec::new())
     }
 
     /// `None` unless the resource is a well-formed step.
     pub(crate) fn decode(resource: &AlterConfigsResource<'_>) -> Option<BucketStep> {
-        let text =
-            resource.resource_name.strip_prefix("bucket ").filter(|_| resource.resource_type == RESOURCE_TYPE)?;
+        let text = PrivateStep::Bucket.text(resource)?;
         let (kind, argument) = text.split_once(' ').unwrap_or((text, ""));
         Some(match kind {
             "begin" => BucketStep::Begin,
@@ -64,5 +62,28 @@ impl BucketStep {
     /// Whether brokers send it. The others are an operator's.
     pub(crate) fn is_of_broker(&self) -> bool {
         matches!(self, BucketStep::Begin | BucketStep::Renewed(_) | BucketStep::Foreign(_))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steps_have_their_released_text() {
+        let token = Token { offset: 5, random: 171 };
+        for (step, text) in [
+            (BucketStep::Begin, "bucket begin"),
+            (BucketStep::Renewed(token), "bucket renewed 5:00000000000000ab"),
+            (BucketStep::Foreign(token), "bucket foreign 5:00000000000000ab"),
+            (BucketStep::Leave("a b".to_owned()), "bucket leave a b"),
+            (BucketStep::Continue("a b".to_owned()), "bucket continue a b"),
+            (BucketStep::BeginPurge, "bucket begin-purge"),
+            (BucketStep::EndPurge, "bucket end-purge"),
+        ] {
+            let resource = step.encode();
+            assert_eq!(resource.resource_name, text);
+            assert_eq!(BucketStep::decode(&resource), Some(step));
+        }
     }
 }

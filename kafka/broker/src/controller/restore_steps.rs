@@ -8,9 +8,9 @@ use crate::config::resource::ResourceType;
 use crate::config::{Values, region};
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
+use protocol::internal::calls::PrivateStep;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol::metadata_record::MetadataRecord;
-use protocol::region::RESOURCE_TYPE;
 use tiering::backup::{Snapshot, Topic};
 
 /// The config that marks the first step of a drill. Release 0.4 ignores it.
@@ -132,21 +132,21 @@ impl RestoreStep {
 
     /// Like [`RestoreStep::encode`], for any purpose.
     pub fn encode_for(&self, purpose: RestorePurpose) -> AlterConfigsResource<'static> {
-        let (name, values) = match self {
+        let (text, values) = match self {
             RestoreStep::Begin { source, generation, fingerprint } => {
                 let mark = (purpose == RestorePurpose::Drill).then(|| (DRILL.to_owned(), "true".to_owned()));
-                (format!("restore begin {generation} {fingerprint} {source}"), mark.into_iter().collect_map())
+                (format!("begin {generation} {fingerprint} {source}"), mark.into_iter().collect_map())
             }
             RestoreStep::Topic(RestoredTopic { name, id, partition_count, replication_factor, overrides }) => {
-                (format!("restore topic {id} {partition_count} {replication_factor} {name}"), overrides.clone())
+                (format!("topic {id} {partition_count} {replication_factor} {name}"), overrides.clone())
             }
-            RestoreStep::Cut(fingerprint) => (format!("restore cut {fingerprint}"), Values::new()),
+            RestoreStep::Cut(fingerprint) => (format!("cut {fingerprint}"), Values::new()),
             RestoreStep::Client(record) => {
                 let nibbles = record.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
                 let hex: String = nibbles.filter_map(|nibble| char::from_digit(nibble.into(), 16)).collect();
-                ("restore client".to_owned(), Values::from([("record".to_owned(), hex)]))
+                ("client".to_owned(), Values::from([("record".to_owned(), hex)]))
             }
-            RestoreStep::Finish => ("restore finish".to_owned(), Values::new()),
+            RestoreStep::Finish => ("finish".to_owned(), Values::new()),
         };
 
         let configs = values.into_iter().map(|(key, value)| AlterableConfig {
@@ -154,13 +154,12 @@ impl RestoreStep {
             config_operation: 0,
             value: Some(value.into()),
         });
-        AlterConfigsResource { resource_type: RESOURCE_TYPE, resource_name: name.into(), configs: configs.collect() }
+        PrivateStep::Restore.resource(&text, configs.collect())
     }
 
     /// `None` unless the resource is a well-formed step.
     pub(crate) fn decode(resource: &AlterConfigsResource<'_>) -> Option<RestoreStep> {
-        let text =
-            resource.resource_name.strip_prefix("restore ").filter(|_| resource.resource_type == RESOURCE_TYPE)?;
+        let text = PrivateStep::Restore.text(resource)?;
         let (kind, arguments) = text.split_once(' ').unwrap_or((text, ""));
         let values = resource.configs.iter().filter_map(|it| Some((&*it.name, it.value.as_deref()?)));
 
@@ -201,18 +200,23 @@ mod tests {
     use crate::metadata::{record, restore};
 
     #[test]
-    fn steps_round_trip() {
+    fn steps_have_their_released_text() {
         let overrides = Values::from([("retention.ms".to_owned(), "5".to_owned())]);
         let topic =
             RestoredTopic { name: "t".into(), id: Uuid([7; 16]), partition_count: 3, replication_factor: 2, overrides };
-        for step in [
-            RestoreStep::Begin { source: "old cluster".into(), generation: 1, fingerprint: u64::MAX },
-            RestoreStep::Topic(topic),
-            RestoreStep::Cut(9),
-            RestoreStep::Client(vec![0, 15, 255]),
-            RestoreStep::Finish,
+        let begin = RestoreStep::Begin { source: "old cluster".into(), generation: 1, fingerprint: u64::MAX };
+        for (step, name, configs) in [
+            (begin, "restore begin 1 18446744073709551615 old cluster", ""),
+            (RestoreStep::Topic(topic), "restore topic BwcHBwcHBwcHBwcHBwcHBw 3 2 t", "retention.ms=5"),
+            (RestoreStep::Cut(9), "restore cut 9", ""),
+            (RestoreStep::Client(vec![0, 15, 255]), "restore client", "record=000fff"),
+            (RestoreStep::Finish, "restore finish", ""),
         ] {
-            assert_eq!(RestoreStep::decode(&step.encode()), Some(step));
+            let resource = step.encode();
+            let sent = resource.configs.iter().map(|it| format!("{}={}", it.name, it.value.as_deref().unwrap()));
+            assert_eq!(resource.resource_name, name);
+            assert_eq!(Vec::from_iter(sent).join(","), configs);
+            assert_eq!(RestoreStep::decode(&resource), Some(step));
         }
     }
 

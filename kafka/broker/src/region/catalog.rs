@@ -3,22 +3,18 @@
 //! Each topic has a digest of its settings, and falls into a bucket by its id. The follower sends the metadata version and the bucket
 //! digests that it knows, and gets the buckets that differ. The primary keeps no state, so any of its brokers can respond.
 //!
-//! ```text
-//! request:  VERSION, DIGEST × 64
-//! response: cluster ID · version VERSION · [round ROUND] · [undescribed] · (hidden NAME)* · (bucket INDEX · ([factor N] · topic ID DIGEST NAME)*)*
-//! ```
-//!
-//! A replication factor holds for all topics after it. Unlike the replica count in Metadata, it is right during a reassignment.
+//! Unlike the replica count in Metadata, its replication factors are right during a reassignment.
+//! [`protocol::internal::calls::catalog`] has the format.
 
 use crate::access::Access;
 use crate::metadata::shadow::SHADOWS;
 use crate::metadata::{MetadataImage, TRANSACTIONS_TOPIC, TopicImage};
+use protocol::internal::calls::catalog::{BUCKETS, Line, Request};
 use protocol::region::RETENTION_KEYS;
 use protocol::{Str, Uuid};
 use security::acl::{Operation, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const BUCKETS: usize = 64;
 /// The seed of a [`hash`] that continues no other.
 pub(super) const FNV_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
 /// The digest of a topic for which the follower lacks a permission.
@@ -42,35 +38,28 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    pub(super) fn request(&self) -> Vec<Str<'static>> {
+    pub(super) fn request(&self) -> Request {
         let digests = bucket_digests(self.topics.iter().map(|(id, (_, digest))| (*id, *digest)));
-        [self.version.to_string()].into_iter().chain(digests.map(|it| it.to_string())).map(Into::into).collect()
+        Request { version: self.version, digests: digests.to_vec() }
     }
 
     /// Applies the response to [`Catalog::request`]. True if topics changed.
     pub(super) fn apply<'a>(&mut self, lines: impl Iterator<Item = &'a str>) -> bool {
         let (mut is_replaced, mut topics, mut factor) = ([false; BUCKETS], Vec::new(), None);
         (self.is_undescribed, self.round, self.hidden) = Default::default();
-        for line in lines {
-            match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
-                ["cluster", ..] => line["cluster".len()..].trim_start().clone_into(&mut self.cluster_id),
-                ["version", version] => self.version = version.parse().unwrap_or(0),
-                ["round", round] => self.round = round.parse().unwrap_or(0),
-                ["hidden", name] => self.hidden.extend(SHADOWS.iter().map(|it| it.1).find(|log| *log == name)),
-                ["undescribed"] => self.is_undescribed = true,
-                ["factor", count] => factor = count.parse::<usize>().ok(),
-                ["bucket", index] => {
-                    if let Ok(index @ ..BUCKETS) = index.parse() {
-                        is_replaced[index] = true;
-                    }
+        for line in lines.filter_map(Line::decode) {
+            match line {
+                Line::Cluster(id) => id.clone_into(&mut self.cluster_id),
+                Line::Version(version) => self.version = version,
+                Line::Round(round) => self.round = round,
+                Line::Hidden(name) => self.hidden.extend(SHADOWS.iter().map(|it| it.1).find(|log| *log == name)),
+                Line::Undescribed => self.is_undescribed = true,
+                Line::Factor(count) => factor = Some(count),
+                Line::Bucket(index) => is_replaced[index] = true,
+                Line::Topic { id, digest, name } => {
+                    topics.push((id, (name.to_owned(), digest)));
+                    self.factors.extend(factor.map(|factor: usize| (id, factor)));
                 }
-                ["topic", id, digest, name] => {
-                    if let (Ok(id), Ok(digest)) = (id.parse::<Uuid>(), digest.parse::<u64>()) {
-                        topics.push((id, (name.to_owned(), digest)));
-                        self.factors.extend(factor.map(|factor| (id, factor)));
-                    }
-                }
-                _ => {}
             }
         }
         self.topics.retain(|id, _| !is_replaced[bucket_of(*id)]);
@@ -89,18 +78,18 @@ impl Catalog {
 
 /// The primary's response. The caller has checked CLUSTER_ACTION, which permits replicating any topic.
 pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<'_>]) -> Vec<String> {
-    let access = access.unaudited();
+    let (access, known) = (access.unaudited(), Request::decode(request));
     let mut lines =
-        vec![format!("cluster {}", image.cluster_id().unwrap_or_default()), format!("version {}", image.version())];
+        vec![Line::Cluster(image.cluster_id().unwrap_or_default()).encode(), Line::Version(image.version()).encode()];
     if !access.may_on_cluster(Operation::Describe) && !access.may(Operation::Describe, Resource::Group, "*") {
-        lines.push("undescribed".to_owned());
+        lines.push(Line::Undescribed.encode());
     }
-    lines.extend(image.round().map(|round| format!("round {round}")));
+    lines.extend(image.round().map(|round| Line::Round(round).encode()));
     if image.topic(TRANSACTIONS_TOPIC).is_some() {
         let hidden = SHADOWS.iter().filter(|(_, name)| !access.may(Operation::Describe, Resource::Topic, name));
-        lines.extend(hidden.map(|(_, name)| format!("hidden {name}")));
+        lines.extend(hidden.map(|(_, name)| Line::Hidden(name).encode()));
     }
-    if request.first().is_some_and(|version| version.parse() == Ok(image.version())) {
+    if known.as_ref().is_some_and(|known| known.version == image.version()) {
         return lines;
     }
 
@@ -115,7 +104,8 @@ pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<
     let topics: Vec<_> =
         image.topics().filter(|it| !it.internal && !it.is_shadow()).map(|it| (it.id, digest(it), &*it.name)).collect();
     let factor_of = |id| image.topic_by_id(id).map_or(1, |it| it.replication_factor());
-    lines.extend(changed_buckets(&topics, factor_of, request));
+    let known_digests = known.map(|known| known.digests).unwrap_or_default();
+    lines.extend(changed_buckets(&topics, factor_of, &known_digests));
     lines
 }
 
@@ -128,18 +118,18 @@ pub(super) fn defaults_digest(image: &MetadataImage) -> u64 {
 fn changed_buckets(
     topics: &[(Uuid, u64, &str)],
     factor_of: impl Fn(Uuid) -> usize,
-    request: &[Str<'_>],
+    known_digests: &[u64],
 ) -> Vec<String> {
     let digests = bucket_digests(topics.iter().map(|(id, digest, _)| (*id, *digest)));
     let (mut lines, mut last_factor) = (Vec::new(), None);
-    for index in (0..BUCKETS).filter(|at| request.get(at + 1).is_none_or(|known| known.parse() != Ok(digests[*at]))) {
-        lines.push(format!("bucket {index}"));
-        for (id, digest, name) in topics.iter().filter(|(id, ..)| bucket_of(*id) == index) {
-            let factor = factor_of(*id);
+    for index in (0..BUCKETS).filter(|at| known_digests.get(*at) != Some(&digests[*at])) {
+        lines.push(Line::Bucket(index).encode());
+        for &(id, digest, name) in topics.iter().filter(|(id, ..)| bucket_of(*id) == index) {
+            let factor = factor_of(id);
             if last_factor.replace(factor) != Some(factor) {
-                lines.push(format!("factor {factor}"));
+                lines.push(Line::Factor(factor).encode());
             }
-            lines.push(format!("topic {id} {digest} {name}"));
+            lines.push(Line::Topic { id, digest, name }.encode());
         }
     }
     lines
@@ -166,7 +156,7 @@ mod tests {
 
     /// Returns the number of lines transferred.
     fn sync(catalog: &mut Catalog, topics: &[(Uuid, u64, &str)]) -> usize {
-        let lines = changed_buckets(topics, |_| 3, &catalog.request());
+        let lines = changed_buckets(topics, |_| 3, &catalog.request().digests);
         catalog.apply(lines.iter().map(String::as_str).chain(["bucket 64", "topic x y z", "cluster", ""]));
         assert!(catalog.topics.iter().map(|(id, (name, digest))| (*id, *digest, &**name)).eq(topics.iter().copied()));
         assert_eq!(Vec::from_iter(catalog.factors.values().copied()), vec![3; topics.len()]);

@@ -2,15 +2,11 @@
 //!
 //! They travel as metadata records in hex, which fall into buckets by their hash. Whenever the [catalog](super::catalog) shows a new
 //! metadata version, the follower sends the digests of its buckets and gets those that differ. It applies only a complete copy.
-//!
-//! ```text
-//! request:  KINDS, DIGEST × 64
-//! response: cluster ID · version VERSION · (kind KIND)* · (local PRINCIPAL)* · (bucket INDEX · (data TEXT)*)* · [more]
-//! ```
+//! [`protocol::internal::calls::clients`] has the format.
 
-use super::catalog::{BUCKETS, FNV_BASIS, hash};
+use super::catalog::{FNV_BASIS, hash};
 use super::context::Context;
-use super::{Duty, Region, error_name, private_resource};
+use super::{Duty, Region, error_name};
 use crate::Chunk;
 use crate::cluster::links::{Call, Channel, Outcome};
 use crate::config::region::COPIED_GROUPS;
@@ -20,9 +16,12 @@ use crate::metadata::MetadataImage;
 use crate::metadata::record::{self, Record};
 use crate::metadata::region::RegionRole;
 use protocol::btree::CollectBTree;
-use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use protocol::internal::calls::PrivateCall;
+use protocol::internal::calls::catalog::BUCKETS;
+use protocol::internal::calls::clients::{Line, Request};
+use protocol::internal::calls::salts::Salt;
+use protocol::messages::DescribeConfigsResponse;
 use protocol::metadata_record::MetadataRecord;
-use protocol::region::CLIENTS;
 use protocol::{ErrorCode, Str};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,8 +67,8 @@ impl ClientSync {
         self.is_unsupported.then(|| format!("group settings do not follow: {UNSUPPORTED}"))
     }
 
-    fn digests(&self) -> impl Iterator<Item = String> {
-        (0..BUCKETS).map(|index| digest(self.buckets.get(&index).map_or("", String::as_str)))
+    fn digests(&self) -> Vec<u64> {
+        (0..BUCKETS).map(|index| digest(self.buckets.get(&index).map_or("", String::as_str))).collect()
     }
 
     /// `None` if a record is malformed.
@@ -104,10 +103,9 @@ impl Region {
         if std::mem::replace(&mut self.duties.clients.is_asking, true) {
             return;
         }
-        let kinds = Vec::from_iter(Scope::of(cx.image).kinds).join(",");
-        let lines = [kinds].into_iter().chain(self.duties.clients.digests()).map(Into::into).collect();
-        let request =
-            DescribeConfigsRequest { resources: vec![private_resource(CLIENTS, lines)], ..Default::default() };
+        let wanted =
+            Request { kinds: Vec::from_iter(Scope::of(cx.image).kinds), digests: self.duties.clients.digests() };
+        let request = PrivateCall::Clients.request(Some(wanted.encode()));
         self.call_for(cx, Duty::Clients(version), &to, Channel::Region, Call::of(request));
     }
 
@@ -181,25 +179,32 @@ impl Region {
 
 /// The primary's response. The caller has checked CLUSTER_ACTION; beyond group settings, it gets only what this node's file allows.
 pub(crate) fn respond(image: &MetadataImage, request: &[Str<'_>]) -> Vec<String> {
-    let wanted = request.first().into_iter().flat_map(|kinds| kinds.split(',')).take(BUCKETS).collect_set();
+    let wanted = Request::decode(request);
     let mut scope = Scope::of(image);
-    scope.kinds.retain(|kind| wanted.contains(kind.as_str()));
+    scope.kinds.retain(|kind| wanted.kinds.contains(kind));
 
     let mut lines =
-        vec![format!("cluster {}", image.cluster_id().unwrap_or_default()), format!("version {}", image.version())];
-    lines.extend(scope.kinds.iter().map(|kind| format!("kind {kind}")));
-    lines.extend(scope.local.iter().filter(|_| !scope.kinds.is_empty()).map(|principal| format!("local {principal}")));
-    lines.extend(changed_buckets(scope.records(image), request.get(1..).unwrap_or_default()));
+        vec![Line::Cluster(image.cluster_id().unwrap_or_default()).encode(), Line::Version(image.version()).encode()];
+    lines.extend(scope.kinds.iter().map(|kind| Line::Kind(kind).encode()));
+    lines.extend(
+        scope.local.iter().filter(|_| !scope.kinds.is_empty()).map(|principal| Line::Local(principal).encode()),
+    );
+    lines.extend(changed_buckets(scope.records(image), &wanted.digests));
     lines
 }
 
-/// The lines of [`protocol::region::SALTS`]. Every new password gets a random salt, so only copies of a credential share one.
+/// The response to [`PrivateCall::Salts`].
 pub(crate) fn salts(image: &MetadataImage) -> Vec<String> {
     let credentials = image.clients().credentials.iter();
-    credentials.map(|((user, mechanism), it)| format!("{mechanism} {:x} {user}", hash(FNV_BASIS, &it.salt))).collect()
+    let salts = credentials.map(|((user, mechanism), it)| Salt {
+        mechanism: *mechanism,
+        hash: hash(FNV_BASIS, &it.salt),
+        user,
+    });
+    salts.map(Salt::encode).collect()
 }
 
-fn changed_buckets(records: impl Iterator<Item = Record>, digests: &[Str<'_>]) -> Vec<String> {
+fn changed_buckets(records: impl Iterator<Item = Record>, digests: &[u64]) -> Vec<String> {
     let mut buckets = vec![String::new(); BUCKETS];
     for bytes in records.map(|it| record::encode(&it, 0)) {
         let text = &mut buckets[(hash(FNV_BASIS, &bytes) >> 32) as usize % BUCKETS];
@@ -209,31 +214,31 @@ fn changed_buckets(records: impl Iterator<Item = Record>, digests: &[Str<'_>]) -
 
     let (mut lines, mut size_bytes) = (Vec::new(), 0);
     for (index, text) in buckets.iter().enumerate() {
-        if digests.get(index).is_some_and(|known| **known == *digest(text)) {
+        if digests.get(index) == Some(&digest(text)) {
             continue;
         } else if size_bytes >= RESPONSE_BYTES {
-            lines.push("more".to_owned());
+            lines.push(Line::More.encode());
             break;
         }
         size_bytes += text.len();
-        lines.push(format!("bucket {index}"));
-        lines.extend(text.as_bytes().chunks(LINE_BYTES).map(|part| format!("data {}", String::from_utf8_lossy(part))));
+        lines.push(Line::Bucket(index).encode());
+        lines
+            .extend(text.as_bytes().chunks(LINE_BYTES).map(|part| Line::Data(&String::from_utf8_lossy(part)).encode()));
     }
     lines
 }
 
 fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> (Head, Vec<(usize, String)>) {
     let (mut head, mut buckets) = (Head::default(), Vec::<(usize, String)>::new());
-    for line in lines {
-        match line.split_once(' ').unwrap_or((line, "")) {
-            ("cluster", id) => id.clone_into(&mut head.cluster_id),
-            ("version", version) => head.version = version.parse().unwrap_or(0),
-            ("kind", kind) => _ = head.scope.kinds.insert(kind.to_owned()),
-            ("local", principal) => _ = head.scope.local.insert(principal.to_owned()),
-            ("bucket", index) => buckets.push((index.parse().unwrap_or(0) % BUCKETS, String::new())),
-            ("data", part) => buckets.last_mut().into_iter().for_each(|(_, text)| text.push_str(part)),
-            ("more", _) => head.has_more = true,
-            _ => {}
+    for line in lines.filter_map(Line::decode) {
+        match line {
+            Line::Cluster(id) => id.clone_into(&mut head.cluster_id),
+            Line::Version(version) => head.version = version,
+            Line::Kind(kind) => _ = head.scope.kinds.insert(kind.to_owned()),
+            Line::Local(principal) => _ = head.scope.local.insert(principal.to_owned()),
+            Line::Bucket(index) => buckets.push((index, String::new())),
+            Line::Data(part) => buckets.last_mut().into_iter().for_each(|(_, text)| text.push_str(part)),
+            Line::More => head.has_more = true,
         }
     }
     (head, buckets)
@@ -252,8 +257,8 @@ fn group_hash(group: &str) -> String {
     format!("{:08x}", (hash ^ (hash >> 32)) as u32)
 }
 
-fn digest(text: &str) -> String {
-    hash(FNV_BASIS, text.as_bytes()).to_string()
+fn digest(text: &str) -> u64 {
+    hash(FNV_BASIS, text.as_bytes())
 }
 
 #[cfg(test)]
@@ -265,8 +270,7 @@ mod tests {
     fn transfer(sync: &mut ClientSync, records: &[Record]) -> (usize, usize) {
         let (mut responses, mut count) = (0, 0);
         loop {
-            let digests: Vec<Str<'static>> = sync.digests().map(Into::into).collect();
-            let lines = changed_buckets(records.iter().cloned(), &digests);
+            let lines = changed_buckets(records.iter().cloned(), &sync.digests());
             let (head, buckets) = parse(lines.iter().map(String::as_str));
             (responses, count) = (responses + 1, count + buckets.len());
             sync.buckets.extend(buckets);

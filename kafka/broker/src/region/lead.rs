@@ -3,7 +3,7 @@
 
 use super::catalog::Catalog;
 use super::context::Context;
-use super::{Duty, Region, error_name, private_resource};
+use super::{Duty, Region, error_name};
 use crate::Chunk;
 use crate::cluster::links::{Call, Channel, Outcome};
 use crate::config::layers::Source;
@@ -11,12 +11,12 @@ use crate::config::region::COPIED_GROUPS;
 use crate::config::resource::ResourceType;
 use crate::io::Timer;
 use crate::metadata::region::{self, GENERATION, PEER, PEER_BROKERS, PEER_ID, ROLE, RegionRole, TROUBLE};
+use protocol::internal::calls::{PrivateCall, RESOURCE_TYPE};
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use protocol::region::{CATALOG, RESOURCE_TYPE};
 use protocol::{ErrorCode, Uuid};
 use raft::Address;
 use std::collections::{BTreeMap, HashMap};
@@ -56,7 +56,8 @@ impl Region {
         let (mut resources, mut topics) = (Vec::new(), BTreeMap::new());
         if cx.image.region_role().follows() {
             let sync = &mut self.duties.topics;
-            resources.push(private_resource(CATALOG, sync.catalog.as_ref().map(Catalog::request).unwrap_or_default()));
+            let lines = sync.catalog.as_ref().map(|catalog| catalog.request().encode()).unwrap_or_default();
+            resources.push(PrivateCall::Catalog.resource(Some(lines)));
             topics = sync.next_batch(peer, cx.image);
             resources.extend(topics.keys().map(|name| resource(ResourceType::Topic, name.clone(), None)));
         }

@@ -28,11 +28,10 @@ use crate::metadata::{INTERNAL_TOPICS, MetadataImage};
 use crate::{Chunk, PartitionKey};
 use context::Context;
 use protocol::btree::CollectBTree;
-use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::metadata::MetadataResponseTopic;
 use protocol::messages::{MetadataRequest, MetadataResponse};
-use protocol::region::{RESOURCE_TYPE, Report};
-use protocol::{ErrorCode, Str, Uuid, VersionRange};
+use protocol::region::Report;
+use protocol::{ErrorCode, Uuid, VersionRange};
 use raft::Address;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -407,14 +406,6 @@ fn partitions_of(topics: &BTreeMap<Uuid, PeerTopic>) -> impl Iterator<Item = Par
 fn metadata_call() -> Call {
     let call = Call::of(MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() });
     Call { versions: VersionRange::new(IDS_SINCE, call.versions.max), ..call }
-}
-
-fn private_resource(name: &'static str, lines: Vec<Str<'static>>) -> DescribeConfigsResource<'static> {
-    DescribeConfigsResource {
-        resource_type: RESOURCE_TYPE,
-        resource_name: name.into(),
-        configuration_keys: Some(lines),
-    }
 }
 
 pub(crate) fn error_name(code: i16) -> String {

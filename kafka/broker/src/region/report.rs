@@ -3,15 +3,15 @@
 
 use super::checkpoint::{LAGS, Position};
 use super::context::Context;
-use super::{Duties, Peer, Region, RegionCall, private_resource};
+use super::{Duties, Peer, Region, RegionCall};
 use crate::PartitionKey;
 use crate::cluster::links::{Call, Channel};
 use crate::io::Now;
 use crate::metadata::MetadataImage;
 use crate::metadata::region::TROUBLE;
 use protocol::Str;
-use protocol::messages::DescribeConfigsRequest;
-use protocol::region::{PartitionLag, REPORT, Report};
+use protocol::internal::calls::PrivateCall;
+use protocol::region::{PartitionLag, Report};
 use std::cmp::Reverse;
 
 /// Items of each list that are sent to the primary.
@@ -57,9 +57,7 @@ impl Region {
         }
 
         if let Some((_, to)) = self.current_broker().filter(|_| self.duties.topics.catalog.is_some()) {
-            let lines = report.encode(SENT_ITEMS_MAX).into_iter().map(Into::into).collect();
-            let request =
-                DescribeConfigsRequest { resources: vec![private_resource(REPORT, lines)], ..Default::default() };
+            let request = PrivateCall::RegionReport.request(Some(report.encode(SENT_ITEMS_MAX)));
             cx.call(&to, Channel::RegionReports, Call::of(request), RegionCall::Report);
         }
         self.duties.reports = vec![(now_ms, report)];

@@ -12,7 +12,8 @@ use crate::metadata::CoordinatorType;
 use crate::request::Request;
 use crate::{Broker, Storage};
 use protocol::ErrorCode;
-use protocol::damage::{self, Listing, RESOURCE_NAME, Step};
+use protocol::damage::{self, Listing, Step};
+use protocol::internal::calls::PrivateCall;
 use security::acl::{Operation, Resource};
 
 impl<S: Storage> Broker<S> {
@@ -45,8 +46,8 @@ impl<S: Storage> Broker<S> {
 
         let (origin, header) = (request.origin, &request.header);
         match result {
-            Ok(lines) => respond_private(self, origin, header, RESOURCE_NAME, Ok(lines)),
-            Err(code) => respond_private(self, origin, header, RESOURCE_NAME, Err(&Rejection::from(code))),
+            Ok(lines) => respond_private(self, origin, header, PrivateCall::Damage, Ok(lines)),
+            Err(code) => respond_private(self, origin, header, PrivateCall::Damage, Err(&Rejection::from(code))),
         }
     }
 

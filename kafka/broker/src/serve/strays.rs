@@ -12,7 +12,9 @@ use crate::metadata::health::DirHealth;
 use crate::request::{Header, Request};
 use crate::{Broker, Storage};
 use protocol::ErrorCode;
-use protocol::strays::{RESOURCE_NAME, Stray};
+use protocol::internal::calls::PrivateCall;
+use protocol::internal::calls::strays::Request as StraysRequest;
+use protocol::strays::Stray;
 use security::acl::{Operation, Resource};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -45,21 +47,21 @@ pub(super) struct StrayRequests {
 }
 
 impl<S: Storage> Broker<S> {
-    /// Queues a request. `to_delete` is its first configuration key; without one, it lists the directories.
-    pub(super) fn serve_strays(&mut self, request: &Request<S::Chunk>, to_delete: Option<&str>) {
+    /// Queues a request. `line` is its first configuration key.
+    pub(super) fn serve_strays(&mut self, request: &Request<S::Chunk>, line: Option<&str>) {
         let (origin, header) = (request.origin, request.header.clone());
-        match self.stray_task(request, to_delete) {
+        match self.stray_task(request, StraysRequest::decode(line)) {
             Ok(task) => {
                 let requester = Requester::new(&request.client, &header);
                 self.strays.pending.push_back(Pending { origin, header, task, requester });
             }
-            Err(rejection) => respond_private(self, origin, &header, RESOURCE_NAME, Err(&rejection)),
+            Err(rejection) => respond_private(self, origin, &header, PrivateCall::Strays, Err(&rejection)),
         }
     }
 
-    fn stray_task(&self, request: &Request<S::Chunk>, to_delete: Option<&str>) -> Result<StrayTask, Rejection> {
+    fn stray_task(&self, request: &Request<S::Chunk>, wanted: StraysRequest<'_>) -> Result<StrayTask, Rejection> {
         let access = self.access(request);
-        if !access.may_on_cluster(if to_delete.is_some() { Operation::Alter } else { Operation::Describe }) {
+        if !access.may_on_cluster(if wanted == StraysRequest::List { Operation::Describe } else { Operation::Alter }) {
             return Err(ErrorCode::ClusterAuthorizationFailed.into());
         }
 
@@ -73,7 +75,7 @@ impl<S: Storage> Broker<S> {
         let dirs = (0..).map(DirId).zip(&self.settings.log_dirs);
         let dirs = dirs.filter(|(id, dir)| !dir.is_offline && self.image.health().of(*id) != DirHealth::Failed);
         let mut dirs = dirs.map(|(_, dir)| PathBuf::from(&dir.path));
-        let Some(path) = to_delete else {
+        let StraysRequest::Delete(path) = wanted else {
             // With `core.endpoints` each shard is a broker, and clients query them all.
             let is_duplicate = self.settings.has_core_endpoints() && self.shard != ShardId(0);
             return Ok(StrayTask::List(if is_duplicate { Vec::new() } else { dirs.collect() }));
@@ -114,11 +116,11 @@ impl<S: Storage> Broker<S> {
         match result {
             Ok(strays) => {
                 let lines = strays.iter().map(Stray::encode).collect();
-                respond_private(self, origin, &header, RESOURCE_NAME, Ok(lines));
+                respond_private(self, origin, &header, PrivateCall::Strays, Ok(lines));
             }
             Err(error) => {
                 let rejection = Rejection::new(ErrorCode::KafkaStorageError, error);
-                respond_private(self, origin, &header, RESOURCE_NAME, Err(&rejection));
+                respond_private(self, origin, &header, PrivateCall::Strays, Err(&rejection));
             }
         }
     }

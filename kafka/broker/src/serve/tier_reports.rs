@@ -8,7 +8,8 @@ use crate::io::ShardId;
 use crate::request::Request;
 use crate::{Broker, Storage};
 use protocol::ErrorCode;
-use protocol::tiers::{self, Outage, RESOURCE_NAME, Report, Scope};
+use protocol::internal::calls::PrivateCall;
+use protocol::tiers::{self, Outage, Report, Scope};
 use security::acl::Operation;
 
 impl<S: Storage> Broker<S> {
@@ -42,8 +43,8 @@ impl<S: Storage> Broker<S> {
 
         let (origin, header) = (request.origin, &request.header);
         match result {
-            Ok(report) => respond_private(self, origin, header, RESOURCE_NAME, Ok(report.encode())),
-            Err(code) => respond_private(self, origin, header, RESOURCE_NAME, Err(&Rejection::from(code))),
+            Ok(report) => respond_private(self, origin, header, PrivateCall::Tiers, Ok(report.encode())),
+            Err(code) => respond_private(self, origin, header, PrivateCall::Tiers, Err(&Rejection::from(code))),
         }
     }
 

@@ -6,7 +6,8 @@ use crate::controller::plan::Rejection;
 use crate::io::ShardId;
 use crate::request::Request;
 use crate::{Broker, Storage};
-use protocol::traffic::{RESOURCE_NAME, Traffic};
+use protocol::internal::calls::{PrivateCall, traffic};
+use protocol::traffic::Traffic;
 use protocol::{ErrorCode, Uuid};
 use security::acl::Operation;
 use std::collections::BTreeMap;
@@ -14,7 +15,8 @@ use std::collections::BTreeMap;
 impl<S: Storage> Broker<S> {
     /// `line` is the request's first configuration key, which names the shard.
     pub(super) fn serve_traffic(&mut self, request: &Request<S::Chunk>, line: Option<&str>) {
-        let result = match line.and_then(|it| it.parse::<u16>().ok()).filter(|shard| *shard < self.shard_count) {
+        let shard = line.and_then(traffic::Request::decode).map(|wanted| wanted.shard);
+        let result = match shard.filter(|shard| *shard < self.shard_count) {
             Some(shard) if ShardId(shard) != self.shard => return self.forward(ShardId(shard), request),
             Some(_) if self.access(request).may_on_cluster(Operation::Describe) => Ok(self.traffic_lines()),
             Some(_) => Err(ErrorCode::ClusterAuthorizationFailed),
@@ -23,8 +25,8 @@ impl<S: Storage> Broker<S> {
 
         let (origin, header) = (request.origin, &request.header);
         match result {
-            Ok(lines) => respond_private(self, origin, header, RESOURCE_NAME, Ok(lines)),
-            Err(code) => respond_private(self, origin, header, RESOURCE_NAME, Err(&Rejection::from(code))),
+            Ok(lines) => respond_private(self, origin, header, PrivateCall::Traffic, Ok(lines)),
+            Err(code) => respond_private(self, origin, header, PrivateCall::Traffic, Err(&Rejection::from(code))),
         }
     }
 
@@ -39,7 +41,8 @@ impl<S: Storage> Broker<S> {
             topics.entry(*id).or_default().bytes_out = counts.fetched_bytes;
         }
 
-        let lines = topics.iter().filter_map(|(id, it)| Some(it.encode(&self.image.topic_by_id(*id)?.name)));
-        std::iter::once(self.shard_count.to_string()).chain(lines).collect()
+        let named = topics.iter().filter_map(|(id, it)| Some((&*self.image.topic_by_id(*id)?.name, *it)));
+        let response = traffic::Response { shards: self.shard_count, topics: named.collect() };
+        response.encode()
     }
 }

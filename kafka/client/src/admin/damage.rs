@@ -2,9 +2,10 @@
 
 pub use protocol::damage::{Damage, InBucket, Step};
 
-use super::strays::describe_private_resource;
+use super::private_call::call_broker;
 use crate::{Client, Error, TopicPartition};
-use protocol::damage::{Listing, RESOURCE_NAME, Request};
+use protocol::damage::{Listing, Request};
+use protocol::internal::calls::PrivateCall;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -12,8 +13,7 @@ use std::time::Duration;
 pub fn list(client: &mut Client, broker: i32, timeout: Duration) -> Result<Vec<TopicPartition>, Error> {
     let (mut shard, mut partitions) = (0, Vec::new());
     loop {
-        let lines =
-            describe_private_resource(client, broker, RESOURCE_NAME, Some(&Request::List(shard).encode()), timeout)?;
+        let lines = call_broker(client, broker, PrivateCall::Damage, Some(Request::List(shard).encode()), timeout)?;
         let listing = Listing::decode(&lines);
         partitions.extend(listing.replicas.iter().map(|(topic, index)| TopicPartition::new(topic, *index)));
         shard += 1;
@@ -27,7 +27,7 @@ pub fn list(client: &mut Client, broker: i32, timeout: Duration) -> Result<Vec<T
 pub fn step(client: &mut Client, broker: i32, partition: &TopicPartition, step: Step) -> Result<Damage, Error> {
     let request = Request::Replica { topic: partition.topic.clone(), partition: partition.partition, step };
     let timeout = client.settings().request_timeout;
-    describe_private_resource(client, broker, RESOURCE_NAME, Some(&request.encode()), timeout)
+    call_broker(client, broker, PrivateCall::Damage, Some(request.encode()), timeout)
         .map(|lines| Damage::decode(&lines))
 }
 
@@ -36,7 +36,7 @@ pub fn step(client: &mut Client, broker: i32, partition: &TopicPartition, step: 
 pub fn in_bucket(client: &mut Client, broker: i32, partition: &TopicPartition) -> Result<InBucket, Error> {
     let request = Request::Bucket { topic: partition.topic.clone(), partition: partition.partition };
     let timeout = client.settings().request_timeout;
-    describe_private_resource(client, broker, RESOURCE_NAME, Some(&request.encode()), timeout)
+    call_broker(client, broker, PrivateCall::Damage, Some(request.encode()), timeout)
         .map(|lines| InBucket::decode(&lines))
 }
 

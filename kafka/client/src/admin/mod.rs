@@ -9,6 +9,7 @@ pub mod groups;
 pub mod health;
 pub mod json;
 pub mod log_dirs;
+mod private_call;
 pub mod quorum;
 pub mod quotas;
 pub mod reassignments;

@@ -4,10 +4,12 @@
 use super::configs::resource::{BROKER_DEFAULTS, describe_request};
 use crate::{Client, Cluster, Error};
 use protocol::btree::CollectBTree;
+use protocol::internal::calls::PrivateCall;
+use protocol::internal::calls::salts::Salt;
 use protocol::messages::OffsetForLeaderEpochRequest;
 use protocol::messages::incremental_alter_configs::AlterableConfig;
 use protocol::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use protocol::region::{RESOURCE_TYPE, Report, SALTS, STATUS};
+use protocol::region::Report;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,7 +37,7 @@ pub fn set(client: &mut Client, values: &[(&str, &str)]) -> Result<(), Error> {
 
 /// A follower's own report, or those of a primary's followers. Brokers forward the request to the active controller.
 pub fn reports(client: &mut Client, timeout: Duration) -> Result<Vec<Report>, Error> {
-    let answer = client.any_within(&describe_request(RESOURCE_TYPE, [STATUS]), timeout)?;
+    let answer = client.any_within(&PrivateCall::RegionStatus.request(None), timeout)?;
     let result = answer.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
     Error::check(result.error_code, result.error_message.as_deref(), what)?;
     Ok(Report::decode(result.configs.iter().map(|it| &*it.name)))
@@ -44,15 +46,11 @@ pub fn reports(client: &mut Client, timeout: Duration) -> Result<Vec<Report>, Er
 /// A hash of each SCRAM credential's salt, by user and mechanism code. Two regions have the same only for a replicated
 /// credential.
 pub fn salts(client: &mut Client) -> Result<BTreeMap<(String, i8), String>, Error> {
-    let answer = client.any(&describe_request(RESOURCE_TYPE, [SALTS]))?;
+    let answer = client.any(&PrivateCall::Salts.request(None))?;
     let result = answer.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
     Error::check(result.error_code, result.error_message.as_deref(), what)?;
-    let salts = result.configs.iter().filter_map(|entry| {
-        let (mechanism, rest) = entry.name.split_once(' ')?;
-        let (hash, user) = rest.split_once(' ')?;
-        Some(((user.to_owned(), mechanism.parse::<i8>().ok()?), hash.to_owned()))
-    });
-    Ok(salts.collect_map())
+    let salts = result.configs.iter().filter_map(|entry| Salt::decode(&entry.name));
+    Ok(salts.map(|salt| ((salt.user.to_owned(), salt.mechanism), format!("{:x}", salt.hash))).collect_map())
 }
 
 /// Where the previous generation's records end in the partitions of this leader. Omits partitions with errors.

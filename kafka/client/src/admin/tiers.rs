@@ -4,14 +4,15 @@
 pub use protocol::tiers::{BackupStatus, Outage, PartitionTiers, PointRequests, Report, Scope};
 
 use super::configs::resource::Kind;
-use super::strays::describe_private_resource;
+use super::private_call::call_broker;
 use crate::progress::bytes;
 use crate::text::{duration, escaped};
 use crate::{Client, Error};
 use protocol::ErrorCode;
+use protocol::internal::calls::PrivateCall;
 use protocol::messages::IncrementalAlterConfigsRequest;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use protocol::tiers::{BACKUP_RESOURCE, POINT_REQUEST_KEY, RESOURCE_NAME, Request};
+use protocol::tiers::{BACKUP_RESOURCE, POINT_REQUEST_KEY, Request};
 use std::time::Duration;
 
 /// A forecast beyond this only means that disk usage is hardly growing.
@@ -21,13 +22,8 @@ const FORECAST_DAYS_MAX: u64 = 30;
 pub fn report(client: &mut Client, broker: i32, scope: Scope<'_>, timeout: Duration) -> Result<Report, Error> {
     let (mut shard, mut report) = (0, Report::default());
     loop {
-        let lines = describe_private_resource(
-            client,
-            broker,
-            RESOURCE_NAME,
-            Some(&Request::new(shard, scope).encode()),
-            timeout,
-        )?;
+        let lines =
+            call_broker(client, broker, PrivateCall::Tiers, Some(Request::new(shard, scope).encode()), timeout)?;
         report.merge(Report::decode(&lines));
         shard += 1;
         if shard >= report.shards {

@@ -1,8 +1,10 @@
 //! Reads a broker's [traffic by topic](protocol::traffic). It needs DESCRIBE on the cluster.
 
-use super::strays::describe_private_resource;
+use super::private_call::call_broker;
 use crate::{Client, Error};
-use protocol::traffic::{RESOURCE_NAME, Traffic};
+use protocol::internal::calls::PrivateCall;
+use protocol::internal::calls::traffic::{Request, Response};
+use protocol::traffic::Traffic;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -10,13 +12,14 @@ use std::time::Duration;
 pub fn report(client: &mut Client, broker: i32, timeout: Duration) -> Result<BTreeMap<String, Traffic>, Error> {
     let (mut shard, mut topics) = (0_u16, BTreeMap::<String, Traffic>::new());
     loop {
-        let lines = describe_private_resource(client, broker, RESOURCE_NAME, Some(&shard.to_string()), timeout)?;
-        for (topic, traffic) in lines.iter().skip(1).filter_map(|line| Traffic::decode(line)) {
+        let lines = call_broker(client, broker, PrivateCall::Traffic, Some(Request { shard }.encode()), timeout)?;
+        let response = Response::decode(&lines);
+        for (topic, traffic) in response.topics {
             topics.entry(topic.to_owned()).or_default().merge(traffic);
         }
 
         shard += 1;
-        if shard >= lines.first().and_then(|it| it.parse::<u16>().ok()).unwrap_or(0) {
+        if shard >= response.shards {
             return Ok(topics);
         }
     }

@@ -1,4 +1,5 @@
 //! Ringlog's extensions to Kafka's protocol. Only Ringlog's own crates use this module; it is not a stable API.
 
+pub mod calls;
 pub mod fetch;
 pub mod tags;

@@ -24,6 +24,7 @@ use crate::controller::plan::Rejection;
 use crate::loggers::Loggers;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Storage};
+use protocol::internal::calls;
 use protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
     DescribeConfigsResult,
@@ -55,7 +56,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     }
 
     // A private resource is served only as the first one, which bounds the cost of a request.
-    let private = body.resources.first().filter(|it| it.resource_type == protocol::region::RESOURCE_TYPE);
+    let private = body.resources.first().filter(|it| it.resource_type == calls::RESOURCE_TYPE);
     let mut results = Vec::from_iter(private.map(|resource| private_resources::describe(broker, request, resource)));
     let image = broker.image.clone();
     let describe =

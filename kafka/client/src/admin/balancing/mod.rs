@@ -11,10 +11,11 @@ pub use balancer::{Move, Obstacle, Plan, State};
 pub use preview::preview;
 pub use progress::{Reassignment, reassignments};
 
-use crate::admin::configs::resource::{BROKER_DEFAULTS, describe_request};
+use crate::admin::configs::resource::BROKER_DEFAULTS;
 use crate::{Client, Error};
 use balancer::job::{DECOMMISSIONED, JOB, LAST_JOB, MAINTENANCE, MANUAL_MOVES, parse_ids};
 use protocol::ErrorCode;
+use protocol::internal::calls::PrivateCall;
 use protocol::messages::incremental_alter_configs::AlterableConfig;
 
 /// Operations of IncrementalAlterConfigs.
@@ -26,7 +27,7 @@ const SUBTRACT: i8 = 3;
 /// What the active controller reports. Fails with `UnsupportedVersion` if it, or the broker that forwards the request,
 /// has no balancer.
 pub fn status(client: &mut Client) -> Result<Status, Error> {
-    let request = describe_request(protocol::region::RESOURCE_TYPE, [balancer::status::RESOURCE_NAME]);
+    let request = PrivateCall::Balancer.request(None);
     let answer = client.active(&request, |response| response.results.first().map_or(0, |it| it.error_code))?;
     let response = answer.read();
 

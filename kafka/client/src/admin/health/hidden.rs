@@ -3,14 +3,16 @@
 use super::collect::Status;
 use super::diagnose::Node;
 use crate::admin::configs::resource::BROKER_DEFAULTS;
+use crate::admin::private_call::call_broker;
 use crate::admin::quorum::{self, Quorum};
 use crate::admin::tiers::{self, Report, Scope};
 use crate::admin::{damage, strays};
 use crate::text::joined;
 use crate::{Client, Error};
 use balancer::job::JOB;
-use balancer::status::{RESOURCE_NAME as BALANCER, STALLED_PREFIX};
+use balancer::status::STALLED_PREFIX;
 use protocol::ErrorCode;
+use protocol::internal::calls::PrivateCall;
 use protocol::sickness::Sickness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -106,7 +108,7 @@ fn without_metadata(client: &mut Client, mut brokers: Vec<i32>) -> Vec<i32> {
 /// Queries the controller only while a job exists, because it may be a Kafka controller.
 fn stalled_job(client: &mut Client, broker: i32) -> Option<String> {
     BROKER_DEFAULTS.value_on(client, broker, JOB, TIMEOUT)?;
-    let lines = strays::describe_private_resource(client, broker, BALANCER, None, TIMEOUT).ok()?;
+    let lines = call_broker(client, broker, PrivateCall::Balancer, None, TIMEOUT).ok()?;
     lines.iter().find_map(|line| line.strip_prefix(STALLED_PREFIX)).map(str::to_owned)
 }
 

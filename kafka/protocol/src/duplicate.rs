@@ -10,7 +10,7 @@ use crate::Uuid;
 use std::fmt;
 
 /// The name of that config.
-pub const KEY: &str = "duplicate.brokers";
+pub const KEY: &str = crate::internal::state::DUPLICATE_BROKERS;
 
 /// One refused process.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use crate::messages::api_versions::ApiVersionsResponse;
 pub const CLIENT_SOFTWARE_NAME: &str = "ringlog-health";
 
 /// The cluster-wide broker config that exists until the operator confirms a recovery or a restore.
-pub const RECOVERY_KEY: &str = "ringlog.recovery";
+pub const RECOVERY_KEY: &str = crate::internal::state::RECOVERY;
 
 /// Followed by a cause's label.
 const FEATURE_PREFIX: &str = "ringlog.cause.";

@@ -9,7 +9,7 @@ use crate::internal::calls::PrivateCall;
 pub const RESOURCE_NAME: &str = PrivateCall::Tiers.name();
 
 /// To request a restore point, IncrementalAlterConfigs sets [`POINT_REQUEST_KEY`] of the broker with this name.
-pub const BACKUP_RESOURCE: &str = "-3";
+pub const BACKUP_RESOURCE: &str = crate::internal::state::BACKUP_BROKER;
 /// Its value must be one more than [`PointRequests::requested`]. INVALID_UPDATE_VERSION means that another request has that number.
 pub const POINT_REQUEST_KEY: &str = "requested";
 

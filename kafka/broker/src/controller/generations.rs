@@ -21,7 +21,7 @@ use protocol::{Reader, Uuid};
 use std::collections::BTreeMap;
 
 /// The id of the nonexistent broker under which they are stored.
-pub(super) const RESOURCE: &str = "-1";
+const RESOURCE: &str = protocol::internal::state::GENERATIONS_BROKER;
 const STORE_EVERY_MS: u64 = 60_000;
 /// More directories than a registration can have.
 const DIRECTORIES_MAX: usize = 4_096;

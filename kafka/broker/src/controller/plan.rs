@@ -29,7 +29,6 @@ mod takeover;
 mod tiered;
 mod upgrade;
 
-pub(super) use configs::is_cluster_state;
 pub use configs::{How, Target};
 pub(crate) use features::Direction;
 pub(crate) use inherited::not_taken_over;

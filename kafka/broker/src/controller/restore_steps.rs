@@ -3,12 +3,12 @@
 //! Each step is a resource of a private type in an IncrementalAlterConfigs request, so it is forwarded to the active controller, and
 //! acknowledged once it is committed. Every step can be repeated.
 
-use super::plan::is_cluster_state;
 use crate::config::resource::ResourceType;
 use crate::config::{Values, region};
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use protocol::internal::calls::PrivateStep;
+use protocol::internal::state::is_cluster_state;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use protocol::metadata_record::MetadataRecord;
 use tiering::backup::{Snapshot, Topic};

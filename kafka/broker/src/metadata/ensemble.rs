@@ -9,7 +9,7 @@ use crate::config::resource::ResourceType;
 use std::str::FromStr;
 
 /// Followed by one of [`KEYS`].
-pub const PREFIX: &str = "zookeeper.mode.";
+pub const PREFIX: &str = protocol::internal::state::ZOOKEEPER_MODE_PREFIX;
 /// Followed by the brokers' chroot path. With the path in the name, two conflicting writers both see the conflict.
 pub const CHROOT_PREFIX: &str = "zookeeper.mode.chroot.";
 

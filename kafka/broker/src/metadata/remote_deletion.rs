@@ -16,7 +16,7 @@ use crate::config::resource::ResourceType;
 use protocol::Uuid;
 
 /// The broker whose configs they are.
-pub(crate) const RESOURCE: &str = "-2";
+pub(crate) const RESOURCE: &str = protocol::internal::state::REMOTE_DELETIONS_BROKER;
 
 /// One pending deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use super::MetadataImage;
 use super::record::{self, Record};
 use crate::config::resource::ResourceType;
 
-pub(crate) const KEY: &str = "ringlog.restore";
+pub(crate) const KEY: &str = protocol::internal::state::RESTORE;
 
 /// The client id with which `ringlog restore` commits offsets, while all other clients have to wait.
 pub(crate) const CLIENT_ID: &str = "ringlog-restore";

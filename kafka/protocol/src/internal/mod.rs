@@ -2,4 +2,5 @@
 
 pub mod calls;
 pub mod fetch;
+pub mod state;
 pub mod tags;

@@ -15,8 +15,8 @@ use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, 
 use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::{MetadataImage, region};
-use balancer::job::MANUAL_MOVES;
 use protocol::ErrorCode;
+use protocol::internal::state::is_cluster_state;
 
 /// The resource whose configuration is altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +64,7 @@ impl Plan {
         let before = self.image.configs(kind, &name).cloned().unwrap_or_default();
         let mut after = match how {
             How::Replace(values) if *target == Target::AllBrokers => {
+                // A tool that replaces all settings does not mean to delete the cluster's state.
                 let mut after = before.clone();
                 after.retain(|key, _| is_cluster_state(key));
                 after.extend(values.clone());
@@ -213,16 +214,6 @@ fn starts_tiering(how: &How, before: &Values, after: &Values) -> bool {
     remote::is_requested(after) && !remote::is_tiered(before) && (is_named || !remote::is_requested(before))
 }
 
-/// Whether a cluster-wide key holds the cluster's own state. A tool that replaces all configs does not mean to delete those.
-pub(in crate::controller) fn is_cluster_state(key: &str) -> bool {
-    STATE_KEYS.contains(&key)
-        || key == MANUAL_MOVES
-        || key == protocol::duplicate::KEY
-        || key == crate::metadata::recovery::KEY
-        || key == crate::metadata::restore::KEY
-        || ["ringlog.upgrade.", "zookeeper.mode."].iter().any(|prefix| key.starts_with(prefix))
-}
-
 fn check_name(target: &Target) -> Result<(), Rejection> {
     match target {
         Target::Topic(name) if name.is_empty() => Err(invalid_request("Default topic resources are not allowed.")),
@@ -326,6 +317,14 @@ mod tests {
     use crate::config::alter::Operation;
     use protocol::Uuid;
     use protocol::messages::TopicRecord;
+
+    /// The crate `balancer` does not depend on `protocol`, so it spells its keys itself.
+    #[test]
+    fn the_balancers_keys_are_cluster_state() {
+        for key in STATE_KEYS.into_iter().chain([balancer::job::MANUAL_MOVES]) {
+            assert!(is_cluster_state(key), "{key}");
+        }
+    }
 
     #[test]
     fn an_inherited_value_does_not_block_other_changes() {

@@ -5,9 +5,9 @@ use crate::config::broker;
 use crate::config::remote::EVER_TIERED;
 use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
-use crate::controller::generations;
+use crate::metadata::MetadataImage;
 use crate::metadata::record::Record;
-use crate::metadata::{MetadataImage, backup, remote_deletion};
+use protocol::internal::state;
 use protocol::messages::{ClientQuotaRecord, ConfigRecord};
 use security::acl::Acl;
 use security::printable;
@@ -76,12 +76,7 @@ fn resource(record: &ConfigRecord<'_>) -> Option<String> {
     let name = printable(&record.resource_name);
     Some(match ResourceType::of(record.resource_type)? {
         ResourceType::Topic => format!("topic {name}"),
-        ResourceType::Broker
-            if [generations::RESOURCE, remote_deletion::RESOURCE, backup::RESOURCE]
-                .contains(&&*record.resource_name) =>
-        {
-            return None;
-        }
+        ResourceType::Broker if state::BROKERS.contains(&&*record.resource_name) => return None,
         ResourceType::Broker if name.is_empty() => "all brokers".to_owned(),
         ResourceType::Broker | ResourceType::BrokerLogger => format!("broker {name}"),
         ResourceType::ClientMetrics => format!("client metrics subscription {name}"),

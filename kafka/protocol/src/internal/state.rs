@@ -1,0 +1,89 @@
+//! The table of broker configs that hold a cluster's own state rather than a user's settings.
+//!
+//! Kafka's metadata log has no other place for such state. Kafka and earlier releases keep these configs and ignore them.
+//! The format of each value is stated beside its type.
+
+macro_rules! table {
+    ($(#[$table_doc:meta])+ $table:ident { $($(#[$doc:meta])+ $name:ident = $text:literal;)+ }) => {
+        $($(#[$doc])+ pub const $name: &str = $text;)+
+
+        $(#[$table_doc])+
+        pub const $table: &[&str] = &[$($name),+];
+    };
+}
+
+table! {
+    /// The cluster-wide keys that hold state. One that ends with a dot stands for all keys with that prefix.
+    KEYS {
+        /// The balancer's running job.
+        BALANCER_JOB = "balancer.job";
+        /// Its last job that ended.
+        BALANCER_LAST_JOB = "balancer.last.job";
+        /// The reassignments that an operator has requested.
+        BALANCER_MANUAL_MOVES = "balancer.manual.moves";
+        /// The decommissioned nodes.
+        DECOMMISSIONED_BROKERS = "decommissioned.brokers";
+        /// The processes that were refused because their `node.id` was in use.
+        DUPLICATE_BROKERS = "duplicate.brokers";
+        /// The brokers in maintenance.
+        MAINTENANCE_BROKERS = "maintenance.brokers";
+        /// A recovery or restore that the operator has not confirmed.
+        RECOVERY = "ringlog.recovery";
+        /// A restore from a backup that has not ended.
+        RESTORE = "ringlog.restore";
+        /// The progress of an upgrade.
+        UPGRADE_PREFIX = "ringlog.upgrade.";
+        /// In ZooKeeper mode, the controller's settings from the brokers' files.
+        ZOOKEEPER_MODE_PREFIX = "zookeeper.mode.";
+    }
+}
+
+table! {
+    /// The ids of brokers that cannot exist. All their configs hold state.
+    BROKERS {
+        /// The generations of each broker's log directories.
+        GENERATIONS_BROKER = "-1";
+        /// The deleted topics whose objects are still in the bucket.
+        REMOTE_DELETIONS_BROKER = "-2";
+        /// The progress of the backup.
+        BACKUP_BROKER = "-3";
+    }
+}
+
+/// Whether a cluster-wide key holds the cluster's own state. A replacement of all configs keeps such a key, and a
+/// restore does not copy it to another cluster.
+pub fn is_cluster_state(key: &str) -> bool {
+    KEYS.iter().any(|row| covers(row, key))
+}
+
+fn covers(row: &str, key: &str) -> bool {
+    if row.ends_with('.') { key.starts_with(row) } else { key == row }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_two_rows_cover_one_name() {
+        for table in [KEYS, BROKERS] {
+            for name in table {
+                assert_eq!(table.iter().filter(|row| covers(row, name)).count(), 1, "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn settings_are_not_state() {
+        for (key, is_state) in [
+            ("balancer.job", true),
+            ("ringlog.upgrade.pending", true),
+            ("zookeeper.mode.chroot./kafka", true),
+            ("balancer.enable", false),
+            ("balancer.jobs", false),
+            ("log.retention.ms", false),
+        ] {
+            assert_eq!(is_cluster_state(key), is_state, "{key}");
+        }
+    }
+}

@@ -1,7 +1,7 @@
 //! The cluster-wide settings that hold a region's role and peer.
 
 /// What all keys of regions begin with.
-pub const PREFIX: &str = "region.";
+pub const PREFIX: &str = protocol::internal::state::REGION_PREFIX;
 /// The key of the [`RegionRole`].
 pub const ROLE: &str = "region.role";
 /// Brokers of the other region.

@@ -3,8 +3,8 @@
 //! Each step is a resource of a private type in an IncrementalAlterConfigs request, so it is forwarded to the active controller, and
 //! acknowledged once it is committed. Every step can be repeated.
 
+use crate::config::Values;
 use crate::config::resource::ResourceType;
-use crate::config::{Values, region};
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use protocol::internal::calls::PrivateStep;
@@ -86,7 +86,7 @@ impl RestoredSetting {
     pub fn all(snapshot: &Snapshot) -> Vec<RestoredSetting> {
         let settings = snapshot.records.iter().filter_map(|bytes| {
             let MetadataRecord::Config(it) = MetadataRecord::decode(bytes).ok()? else { return None };
-            let is_state = is_cluster_state(&it.name) || it.name.starts_with(region::PREFIX);
+            let is_state = is_cluster_state(&it.name);
             if it.resource_type == ResourceType::Broker as i8 && (is_state || !it.resource_name.is_empty()) {
                 return None;
             }
@@ -197,7 +197,7 @@ impl RestoreStep {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{record, restore};
+    use crate::metadata::{record, region, restore};
 
     #[test]
     fn steps_have_their_released_text() {

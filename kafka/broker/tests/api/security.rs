@@ -325,7 +325,12 @@ fn region_settings_need_cluster_action() {
     assert_eq!(replace_all(&mut world), ErrorCode::None);
     assert_eq!(set(&mut world, admin, "region.peer", Some("other:9092")), ErrorCode::None);
     assert_eq!(set(&mut world, alice, "log.retention.ms", Some("5")), ErrorCode::None);
-    assert_eq!([set(&mut world, alice, "region.peer", None), replace_all(&mut world)], [REFUSED; 2]);
+    assert_eq!(set(&mut world, alice, "region.peer", None), REFUSED);
+
+    // A replacement cannot remove them, so it needs no further permission.
+    assert_eq!(replace_all(&mut world), ErrorCode::None);
+    let image = world.brokers[0].image();
+    assert_eq!(["region.peer", "log.retention.ms"].map(|key| image.region_value(key)), [Some("other:9092"), None]);
 
     allow(&mut world, Operation::ClusterAction);
     assert_eq!(set(&mut world, alice, "region.peer", None), ErrorCode::None);

@@ -29,6 +29,8 @@ table! {
         MAINTENANCE_BROKERS = "maintenance.brokers";
         /// A recovery or restore that the operator has not confirmed.
         RECOVERY = "ringlog.recovery";
+        /// The region's role, peer and generation.
+        REGION_PREFIX = "region.";
         /// A restore from a backup that has not ended.
         RESTORE = "ringlog.restore";
         /// The progress of an upgrade.
@@ -77,6 +79,7 @@ mod tests {
     fn settings_are_not_state() {
         for (key, is_state) in [
             ("balancer.job", true),
+            ("region.role", true),
             ("ringlog.upgrade.pending", true),
             ("zookeeper.mode.chroot./kafka", true),
             ("balancer.enable", false),

@@ -315,8 +315,10 @@ impl Keys for KeysOf<'_> {
 mod tests {
     use super::*;
     use crate::config::alter::Operation;
+    use crate::settings::{BrokerSettings, ClusterSettings};
     use protocol::Uuid;
     use protocol::messages::TopicRecord;
+    use std::sync::Arc;
 
     /// The crate `balancer` does not depend on `protocol`, so it spells its keys itself.
     #[test]
@@ -324,6 +326,26 @@ mod tests {
         for key in STATE_KEYS.into_iter().chain([balancer::job::MANUAL_MOVES]) {
             assert!(is_cluster_state(key), "{key}");
         }
+    }
+
+    #[test]
+    fn a_replacement_of_all_defaults_keeps_the_regions_state() {
+        let state = [(region::ROLE, "follower"), (region::PEER, "east:9092"), (region::GENERATION, "1")];
+        let stored = state.into_iter().chain([("log.roll.ms", "7")]);
+        let records =
+            Vec::from_iter(stored.map(|(key, value)| record::config(ResourceType::Broker, "", key, Some(value))));
+        let cluster = Some(ClusterSettings::new(&Values::new()));
+        let image = MetadataImage::new(Arc::new(BrokerSettings { cluster, ..BrokerSettings::default() }));
+        let mut plan = Plan::new(image.with(&records, 4).unwrap());
+
+        let values = Values::from([("log.retention.ms".to_owned(), "9".to_owned())]);
+        plan.alter_configs(&Target::AllBrokers, &How::Replace(values)).unwrap();
+
+        // Without its role, a follower region would accept writes.
+        for (key, value) in state.into_iter().chain([("log.retention.ms", "9")]) {
+            assert_eq!(plan.image().region_value(key), Some(value), "{key}");
+        }
+        assert_eq!(plan.image().region_value("log.roll.ms"), None);
     }
 
     #[test]

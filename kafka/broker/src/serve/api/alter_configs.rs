@@ -8,7 +8,7 @@ use crate::controller::bucket_steps::BucketStep;
 use crate::controller::plan::{How, Plan, Rejection, Target};
 use crate::controller::restore_steps::{RestorePurpose, RestoreStep};
 use crate::loggers::{LoggerError, Loggers};
-use crate::metadata::{MetadataImage, backup, region, remote_deletion};
+use crate::metadata::{backup, region, remote_deletion};
 use crate::request::{Disconnect, Request};
 use crate::settings::BrokerSettings;
 use crate::store::Chunk;
@@ -113,8 +113,7 @@ pub(crate) fn plan(planning: &mut Planning<'_>, resources: &[Resource<'_>], mode
         planning.access.configs(kind, name)?;
 
         // These keys make the nodes authenticate to another cluster with their own credentials, and can stop producers.
-        if alters_region(plan.image(), resource, mode) && !planning.access.may_on_cluster(acl::Operation::ClusterAction)
-        {
+        if alters_region(resource) && !planning.access.may_on_cluster(acl::Operation::ClusterAction) {
             let message = "Changing region.* needs the CLUSTER_ACTION permission on the cluster.";
             return Err(Rejection::new(ErrorCode::ClusterAuthorizationFailed, message));
         }
@@ -130,15 +129,10 @@ pub(crate) fn plan(planning: &mut Planning<'_>, resources: &[Resource<'_>], mode
     Planned { plan, loggers, outcomes }
 }
 
-/// Whether a request names a `region.*` key or, where it replaces all values, leaves one out that is set.
-fn alters_region(image: &MetadataImage, resource: &Resource<'_>, mode: Mode) -> bool {
-    if resource.resource_type != ResourceType::Broker as i8 {
-        return false;
-    }
-
-    let stored = image.configs(ResourceType::Broker, &resource.resource_name).filter(|_| mode == Mode::Replace);
-    let replaced = stored.into_iter().flat_map(|values| values.keys().map(String::as_str));
-    resource.configs.iter().map(|it| &*it.name).chain(replaced).any(|key| key.starts_with(region::PREFIX))
+/// Whether a request names a `region.*` key. One that replaces all values keeps those that it leaves out.
+fn alters_region(resource: &Resource<'_>) -> bool {
+    resource.resource_type == ResourceType::Broker as i8
+        && resource.configs.iter().any(|it| it.name.starts_with(region::PREFIX))
 }
 
 /// Applies all logger level changes of a resource, or none.

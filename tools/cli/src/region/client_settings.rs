@@ -8,6 +8,7 @@ use client::admin::configs::resource::Kind;
 use client::admin::{acls, region, users};
 use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
+use protocol::internal::state::is_cluster_state;
 use protocol::messages::describe_configs::DescribeConfigsResource;
 use protocol::messages::{DescribeClientQuotasRequest, DescribeConfigsRequest, ListConfigResourcesRequest};
 use security::printable;
@@ -19,8 +20,8 @@ const SHOWN_MAX: usize = 20;
 const BATCH: usize = 200;
 /// Kafka's `ConfigSource` id for a dynamic group config.
 const GROUP_SOURCE: i8 = 8;
-/// Broker defaults that hold one cluster's own state.
-const STATE_PREFIXES: [&str; 6] = ["region.", "balancer.", "ringlog.", "zookeeper.", "maintenance.", "decommissioned."];
+/// Broker defaults that concern only one cluster: the settings of its balancer, and state that a later release has added.
+const LOCAL_PREFIXES: [&str; 2] = ["balancer.", "ringlog."];
 /// The features that decide which APIs clients can use.
 const FEATURES: [&str; 4] = ["group.version", "share.version", "streams.version", "transaction.version"];
 
@@ -152,7 +153,7 @@ fn read_quotas(client: &mut Client) -> Result<Items, Error> {
 
 fn read_defaults(client: &mut Client) -> Result<Items, Error> {
     let mut values = region::values(client)?;
-    values.retain(|key, _| !STATE_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
+    values.retain(|key, _| !is_cluster_state(key) && !LOCAL_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
     Ok(values.into_iter().map(|(key, value)| (format!("broker default {key}"), value)).collect_map())
 }
 

@@ -1,4 +1,6 @@
-//! Ringlog's extensions to Kafka's protocol. Only Ringlog's own crates use this module; it is not a stable API.
+//! Ringlog's extensions to Kafka's protocol, as tables. `kafka/protocol/EXTENSIONS.md` has their rules.
+//!
+//! For Ringlog's own crates. Unsupported: it can change in any release, although the bytes cannot.
 
 pub mod calls;
 pub mod fetch;

@@ -2,6 +2,9 @@
 //! order drawn from a seed, a clock that is set by hand. Behind the feature `testing`; nothing that ships uses it.
 
 mod calls;
+mod chunk;
+mod compat;
+mod memory;
 pub mod parsers;
 mod replicas;
 mod settings;
@@ -11,7 +14,9 @@ mod world;
 pub use calls::{
     Call, FetchCall, FetchedPart, Produced, ask_offsets, body_of, fetch, produce, produce_frame, produced, records,
 };
+pub use chunk::MemoryChunk;
+pub use memory::{Memory, Spoiled};
 pub use replicas::Replicas;
 pub use settings::{cluster_image, settings_with, values};
-pub use store::{Memory, MemoryChunk, Spoiled};
+pub use store::MemoryStorage;
 pub use world::{Outcome, World};

@@ -1,8 +1,8 @@
 //! Brokers that replicate from each other in virtual time, for counting work at sizes that the simulator cannot reach. There is no
 //! controller and no fault: the test publishes the metadata, and every append is durable at once.
-#![expect(deprecated, reason = "the test double reports the released `StoreEvent`")]
 
-use super::store::{Memory, MemoryChunk};
+use super::chunk::MemoryChunk;
+use super::memory::Memory;
 use super::world::{Outcome, joined};
 use crate::cluster::{ClusterEffect, ClusterInput, LinkId};
 use crate::metadata::record::{self, Record};
@@ -10,7 +10,7 @@ use crate::metadata::{MetadataImage, features};
 use crate::serve::host::{Effect, Input};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
-use crate::store::StoreEvent;
+use crate::store::StorageEvent;
 use crate::{Broker, BrokerSettings, Chunk, Client, ConnId, Now, ShardId};
 use protocol::messages::RegisterBrokerRecord;
 use protocol::messages::metadata_records::{BrokerEndpoint, BrokerFeature};
@@ -42,7 +42,7 @@ pub struct Replicas {
 enum Delivery {
     Input(Input<MemoryChunk>),
     Message(ShardId, ShardMessage<MemoryChunk>),
-    Store(StoreEvent),
+    Store(StorageEvent),
 }
 
 /// Like a transport, it hands out one fetch at a time, and delivers responses in order.
@@ -146,7 +146,7 @@ impl Replicas {
                 match input {
                     Delivery::Input(input) => self.brokers[index].handle_input(input, self.now),
                     Delivery::Message(from, message) => self.brokers[index].handle_message(from, message, self.now),
-                    Delivery::Store(event) => self.brokers[index].handle_deprecated_store_event(event, self.now),
+                    Delivery::Store(event) => self.brokers[index].handle_storage_event(&event, self.now),
                 }
                 self.drain(index);
             }
@@ -192,7 +192,7 @@ impl Replicas {
                 effect => unreachable!("{effect:?} is not modelled"),
             }
         }
-        let events = self.brokers[index].store_mut().take_events();
+        let events = self.brokers[index].store_mut().take_storage_events();
         self.inputs.extend(events.into_iter().map(|event| (index, Delivery::Store(event))));
     }
 

@@ -1,8 +1,8 @@
 //! All shards of one broker, driven together: effects become inputs, in an order that the seed chooses. Between two shards messages
 //! keep their order, as in a mailbox; everything else may overtake everything.
-#![expect(deprecated, reason = "the test double reports the released `StoreEvent`")]
 
-use super::store::{Memory, MemoryChunk, Spoiled};
+use super::chunk::MemoryChunk;
+use super::memory::{Memory, Spoiled};
 use crate::cluster::health::Probed;
 use crate::cluster::{ClusterEffect, ClusterInput, FoundMetadata};
 use crate::config::resource::ResourceType;
@@ -17,7 +17,7 @@ use crate::random::Random;
 use crate::serve::host::{Effect, Input};
 use crate::serve::shard_message::ShardMessage;
 use crate::settings::BrokerSettings;
-use crate::store::{Chunk, LogId, LogStorage, ReadRange, StoreEvent};
+use crate::store::{Chunk, LogId, LogStorage, ReadRange, StorageEvent};
 use crate::{AppendCallback, Broker, Client, PartitionKey};
 use protocol::Uuid;
 use raft::DiskOp;
@@ -67,7 +67,7 @@ pub struct World {
     settings: Arc<BrokerSettings>,
     image: Arc<MetadataImage>,
     mail: BTreeMap<(ShardId, ShardId), VecDeque<ShardMessage<MemoryChunk>>>,
-    events: Vec<VecDeque<StoreEvent>>,
+    events: Vec<VecDeque<StorageEvent>>,
     disk: Vec<VecDeque<Underway>>,
     outcomes: BTreeMap<(ConnId, u64), Outcome>,
     conns: BTreeMap<ConnId, (usize, u64)>,
@@ -261,6 +261,14 @@ impl World {
         }
     }
 
+    /// Makes the remote states of all tiered logs durable, and runs. Until then their writes stay pending.
+    pub fn flush_remote_states(&mut self) {
+        for broker in &mut self.brokers {
+            broker.store_mut().flush_remote_states();
+        }
+        self.run();
+    }
+
     /// The shard and log of a partition.
     pub fn log_of(&self, topic: Uuid, partition: i32) -> (usize, LogId) {
         let shard = usize::from(shard_of(topic, partition, self.brokers.len() as u16).0);
@@ -310,7 +318,7 @@ impl World {
         for broker in self.brokers.drain(..) {
             let mut store = broker.store().clone();
             store.crash();
-            logs.extend(store.logs.into_values());
+            logs.extend(store.storage.logs.into_values());
         }
         self.mail.clear();
         self.unflushed = Default::default();
@@ -325,7 +333,7 @@ impl World {
             let id = broker.store_mut().create(&log.spec);
             let snapshot = log.snapshot.clone();
             let topic = log.spec.topic.clone();
-            broker.store_mut().logs.insert(id, log);
+            broker.store_mut().storage.logs.insert(id, log);
             let upto = snapshot.as_ref().map_or(0, |(upto, _)| *upto);
             let batches = broker.store().batches_from(id, upto);
             broker.adopt(&RecoveredLog { log: id, topic, topic_id, partition, snapshot, batches });
@@ -368,7 +376,7 @@ impl World {
             Choice::Tick(shard) => (shard, Input::Tick),
             Choice::Event(shard) => {
                 let event = self.events[shard].pop_front().expect("there is an event");
-                self.brokers[shard].handle_deprecated_store_event(event, self.now);
+                self.brokers[shard].handle_storage_event(&event, self.now);
                 return shard;
             }
             Choice::Disk(shard) => {
@@ -425,7 +433,7 @@ impl World {
                 }
             }
         }
-        let events = self.brokers[shard].store_mut().take_events();
+        let events = self.brokers[shard].store_mut().take_storage_events();
         self.events[shard].extend(events);
     }
 

@@ -35,4 +35,5 @@ mod soak;
 mod storage_faults;
 mod streams_groups;
 mod subscriptions;
+mod tiered_storage;
 mod transactions;

@@ -201,8 +201,8 @@ fn responses_leave_in_runs_or_singly_and_in_order_with_other_effects() {
     for (seq, acks) in (0..).zip([-1, -1, -1, -1, 0, -1]) {
         broker.set_request_clock(if seq < 3 { 0 } else { 100 });
         broker.handle_frame(conn, seq, Chunk::from_vec(produce_frame(9, acks, &[("t", Uuid::ZERO, 0, &set)])), now);
-        for event in broker.store_mut().take_events() {
-            broker.handle_deprecated_store_event(event, now);
+        for event in broker.store_mut().take_storage_events() {
+            broker.handle_storage_event(&event, now);
         }
     }
     broker.set_request_clock(1000);

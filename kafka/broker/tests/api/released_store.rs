@@ -1,4 +1,5 @@
-//! A program that implements release 0.3's `Store` for its own type can still run the broker on it.
+//! A program that implements release 0.3's `Store` for its own type can still run the broker on it. Only
+//! these tests make the adapter translate calls: the others have a native storage.
 #![expect(deprecated, reason = "written against release 0.3")]
 
 use broker::config::CleanerSettings;
@@ -6,8 +7,9 @@ use broker::io::ReplyPart;
 use broker::log_dirs::DirId;
 // The glob must not import a second trait with the same method names.
 use broker::store::*;
-use broker::testing::{FetchCall, MemoryChunk, Outcome, Produced, World, produce_frame, produced, records};
+use broker::testing::{FetchCall, Memory, MemoryChunk, Outcome, Produced, World, produce_frame, produced, records};
 use broker::{Broker, Client, ConnId, Effect, Input, Now, ShardId};
+use log_types::FollowerAppendError;
 use protocol::Uuid;
 use protocol::batch::{BatchView, patch};
 use std::net::SocketAddr;
@@ -52,7 +54,7 @@ impl Store for OneLog {
     fn delete(&mut self, _: LogId) {}
     fn put_aside(&mut self, _: LogId) {}
     fn append_verbatim(&mut self, _: LogId, _: &BatchView<'_>) -> Result<(), VerbatimRefused> {
-        Err(AppendRefused::Fenced.into())
+        Err(VerbatimRefused::Batch("invalid".to_owned()))
     }
     fn truncate_by_epoch(&mut self, _: LogId, _: i32, _: i64) -> Result<(), AppendRefused> {
         Err(AppendRefused::Fenced)
@@ -66,7 +68,8 @@ impl Store for OneLog {
     }
     fn advance_start(&mut self, _: LogId, _: i64) {}
     fn end_of_epoch(&self, _: LogId, _: i32) -> Option<(i32, i64)> {
-        None
+        let (last, _) = BatchView::parse(self.batches.last()?).ok()?;
+        Some((last.leader_epoch(), last.last_offset() + 1))
     }
     fn max_timestamp(&self, _: LogId) -> Option<(i64, i64)> {
         None
@@ -140,4 +143,46 @@ fn the_broker_produces_to_and_fetches_from_a_released_store() {
     let fetch = FetchCall::default();
     let response = handle(&mut broker, request(1, fetch.frame(&[("t", Uuid::ZERO, 0, 0)]))).unwrap();
     assert_eq!(fetch.read(&response).2[0].batches, [0]);
+}
+
+#[test]
+fn the_adapter_finds_out_why_a_released_store_rejects_a_batch() {
+    let batch_of = |epoch| {
+        let mut bytes = records(NOW.wall_ms, &["a"]);
+        patch(&mut bytes, 0, epoch);
+        bytes
+    };
+    let mut store = OneLog { batches: vec![MemoryChunk::from_vec(batch_of(3))], ..OneLog::default() };
+
+    for (epoch, flipped_bits, expected) in [
+        (3, 1, FollowerAppendError::Checksum),
+        (2, 0, FollowerAppendError::OlderEpoch { got: 2, last: 3 }),
+        (3, 0, FollowerAppendError::BelowEnd { got: 0, end: 1 }),
+    ] {
+        let mut bytes = batch_of(epoch);
+        *bytes.last_mut().unwrap() ^= flipped_bits;
+        let (batch, _) = BatchView::parse(&bytes).unwrap();
+        let result = <OneLog as broker::internal::LogStorage>::append_as_follower(&mut store, LOG, &batch);
+        assert_eq!(result, Err(expected));
+    }
+}
+
+#[test]
+fn the_test_double_is_still_a_released_store() {
+    let mut world = World::new(1, 1);
+    let topic = world.topic("t", 1, &[("retention.ms", "1234")]);
+    let (_, log) = world.log_of(topic, 0);
+    let store: &mut Memory = world.brokers[0].store_mut();
+    assert_eq!(store.settings_of(log).0.retention_ms, 1234);
+
+    let facts = BatchFacts { base_offset: 0, last_offset: 0, leader_epoch: 0, max_timestamp: NOW.wall_ms };
+    let bytes = records(NOW.wall_ms, &["a"]);
+    store.full = true;
+    assert_eq!(store.append(log, facts.with(&bytes)), Err(AppendRefused::Full));
+    store.full = false;
+    assert_eq!(store.append(log, facts.with(&bytes)), Ok(()));
+
+    store.flush();
+    assert_eq!(store.take_events(), [StoreEvent::Durable { log, upto: 1 }]);
+    assert_eq!((store.offsets(log).durable, store.size_bytes(log)), (1, bytes.len() as u64));
 }

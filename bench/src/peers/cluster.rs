@@ -1,13 +1,12 @@
 //! Starts three combined broker and controller nodes on loopback, with the same properties for Ringlog and Kafka. Each
 //! system keeps its default timeouts. Faults are injected by [`measure`](crate::measure).
 
-use super::process::{Broker, BrokerError, Tools, confined, create_broker_dir, run_tool};
+use super::process::{Broker, BrokerError, Tools, confined, create_broker_dir, free_addresses, run_tool};
 use super::{Contender, Peer, kafka};
 use crate::placement::Placement;
 use rigs::disk::Disk;
+use rigs::node::cluster_properties;
 use std::fs;
-use std::io;
-use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 /// The number of nodes, and the replication factor. A node's id is its index.
@@ -23,20 +22,14 @@ pub(crate) fn start(
     properties: &[(String, String)],
 ) -> Result<Vec<Broker>, BrokerError> {
     let properties: String = properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-    let addresses = free_addresses().map_err(|e| BrokerError::file(Path::new("free ports on 127.0.0.1"), e))?;
+    let addresses = free_addresses(2 * NODES)?;
     let (brokers, controllers) = addresses.split_at(NODES);
-    let voters: Vec<String> = controllers.iter().enumerate().map(|(id, address)| format!("{id}@{address}")).collect();
     let mut nodes = Vec::new();
-    for (id, (address, controller)) in brokers.iter().zip(controllers).enumerate() {
+    for (id, address) in brokers.iter().enumerate() {
         let dir = create_broker_dir(parent)?;
         let file = dir.path().join("server.properties");
-        let text = format!(
-            "node.id={id}\nprocess.roles=broker,controller\ncontroller.quorum.voters={}\n\
-             listeners=PLAINTEXT://{address},CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
-             log.dirs={}\nmin.insync.replicas=2\n{properties}",
-            voters.join(","),
-            disks.get(id).map_or(dir.path(), Disk::path).join("data").display(),
-        );
+        let log_dir = disks.get(id).map_or(dir.path(), Disk::path).join("data");
+        let text = cluster_properties(id, brokers, controllers, &log_dir) + &properties;
         let (cpus, shards) = placement.node(id);
         let program = match contender.peer {
             Peer::Kafka => kafka_node(tools, &file, &text, kafka::CLUSTER_ID, shards)?,
@@ -92,10 +85,4 @@ pub(super) fn kafka_node(
 fn kafka_logger(tools: &Tools) -> Option<PathBuf> {
     let mut jars = fs::read_dir(tools.kafka_libs.join("../../ecosystem/libs")).ok()?.flatten();
     jars.find(|jar| jar.file_name().to_string_lossy().starts_with("slf4j-simple")).map(|jar| jar.path())
-}
-
-/// Two for each node. All are bound at once, so that they differ.
-fn free_addresses() -> io::Result<Vec<SocketAddr>> {
-    let bound = (0..2 * NODES).map(|_| TcpListener::bind(("127.0.0.1", 0))).collect::<io::Result<Vec<_>>>()?;
-    bound.iter().map(TcpListener::local_addr).collect()
 }

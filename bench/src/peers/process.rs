@@ -1,9 +1,9 @@
 //! Broker processes: starts them on their CPUs with a new directory, reads their CPU time and memory, kills them, and
-//! restarts them on the same data.
+//! restarts them on the same data. [`rigs::process`] does the launching, as for the tests.
 
 use super::{Contender, ControlGroup, Peer, kafka, nats, ringlog};
 use crate::placement::CpuList;
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use protocol::client::Incoming;
 use rigs::process::Process;
@@ -11,7 +11,7 @@ use security::client::Protection;
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -191,11 +191,8 @@ impl Broker {
     /// Waits until the broker listens. Fails if it exits or times out.
     pub fn wait_for_port(&mut self) -> Result<(), BrokerError> {
         let begin = Instant::now();
-        while begin.elapsed() < Duration::from_secs(LISTEN_TIMEOUT_S) && self.is_running() {
-            if TcpStream::connect_timeout(&self.address, Duration::from_millis(200)).is_ok() {
-                return Ok(());
-            }
-            std::thread::sleep(Duration::from_millis(5));
+        if self.child.wait_for_port(self.address, Duration::from_secs(LISTEN_TIMEOUT_S)) {
+            return Ok(());
         }
         let kept = std::env::temp_dir().join(format!("{}-output.log", self.what.replace(' ', "-")));
         fs::copy(self.log(), &kept).map_err(|e| BrokerError::file(&kept, e))?;
@@ -204,19 +201,17 @@ impl Broker {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.0.id()
+        self.child.pid()
     }
 
     /// Whether the process has not ended.
     pub fn is_running(&mut self) -> bool {
-        matches!(self.child.0.try_wait(), Ok(None))
+        self.child.exit_status().is_none()
     }
 
     /// Sends a signal, unless the process has exited and its pid may have been reused.
     pub fn signal(&mut self, signal: Signal) {
-        if self.is_running() {
-            let _ = kill(Pid::from_raw(self.pid() as i32), signal);
-        }
+        self.child.signal_if_running(signal);
     }
 
     /// The file with its output, across restarts.
@@ -326,22 +321,18 @@ pub fn remove_stale_dirs(parent: &Path) {
 }
 
 fn spawn(args: &[String], log: &Path, what: &str) -> Result<Process, BrokerError> {
-    let output = fs::File::options().create(true).append(true).open(log).map_err(|e| BrokerError::file(log, e))?;
-    let errors = output.try_clone().map_err(|e| BrokerError::file(log, e))?;
-    Command::new(&args[0])
-        .args(&args[1..])
-        .stdin(Stdio::null())
-        .stdout(output)
-        .stderr(errors)
-        .spawn()
-        .map(Process)
+    Process::spawn_with_log(Command::new(&args[0]).args(&args[1..]), log)
         .map_err(|error| BrokerError::Start { what: what.into(), error })
 }
 
 /// A loopback address that was free a moment ago.
 pub(super) fn free_address() -> Result<SocketAddr, BrokerError> {
-    let address = TcpListener::bind(("127.0.0.1", 0)).and_then(|listener| listener.local_addr());
-    address.map_err(|e| BrokerError::file(Path::new("a free port on 127.0.0.1"), e))
+    Ok(free_addresses(1)?[0])
+}
+
+/// Distinct loopback addresses that were free a moment ago.
+pub(super) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>, BrokerError> {
+    rigs::ports::free_addresses(count).map_err(|e| BrokerError::file(Path::new("free ports on 127.0.0.1"), e))
 }
 
 #[cfg(test)]

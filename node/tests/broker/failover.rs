@@ -1,7 +1,9 @@
 //! Three nodes as processes: acknowledged records survive `kill -9` of their leader, and of the whole cluster.
 
-use crate::common::{Broker, Client, program, reserve, retry, succeeds, temp_dir};
+use crate::common::{Broker, Client, program, retry, succeeds, temp_dir};
 use protocol::build::VERSION;
+use rigs::node::cluster_properties;
+use rigs::ports::Reservation;
 use std::fs;
 use std::path::PathBuf;
 
@@ -12,31 +14,24 @@ struct Cluster {
     files: Vec<PathBuf>,
     /// By node id; `None` while the node is down.
     nodes: Vec<Option<Broker>>,
-    _held: (tempfile::TempDir, Vec<socket2::Socket>),
+    _held: (tempfile::TempDir, Vec<Reservation>),
 }
 
 impl Cluster {
     fn start() -> Cluster {
         let directory = temp_dir();
-        let (sockets, addresses): (Vec<_>, Vec<_>) = (0..2 * NODES).map(|_| reserve()).unzip();
+        let ports = Vec::from_iter((0..2 * NODES).map(|_| Reservation::bind().unwrap()));
+        let addresses = Vec::from_iter(ports.iter().map(Reservation::address));
         let (brokers, controllers) = addresses.split_at(NODES);
-        let voters = Vec::from_iter(controllers.iter().enumerate().map(|(id, at)| format!("{id}@{at}"))).join(",");
 
         let files = Vec::from_iter((0..NODES).map(|id| directory.path().join(format!("{id}.properties"))));
         for (id, file) in files.iter().enumerate() {
-            let text = format!(
-                "process.roles=broker,controller\nnode.id={id}\ncontroller.quorum.voters={voters}\n\
-                 listeners=PLAINTEXT://{},CONTROLLER://{}\ncontroller.listener.names=CONTROLLER\n\
-                 min.insync.replicas=2\nadmin.listener=\nmetrics.listener=\nlog.dirs={}\n",
-                brokers[id],
-                controllers[id],
-                file.with_extension("data").display()
-            );
-            fs::write(file, text).unwrap();
+            let text = cluster_properties(id, brokers, controllers, &file.with_extension("data"));
+            fs::write(file, text + "admin.listener=\nmetrics.listener=\n").unwrap();
             succeeds(program(&["kafka-storage", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c"]).arg(file));
         }
 
-        let mut cluster = Cluster { files, nodes: (0..NODES).map(|_| None).collect(), _held: (directory, sockets) };
+        let mut cluster = Cluster { files, nodes: (0..NODES).map(|_| None).collect(), _held: (directory, ports) };
         cluster.start_stopped_nodes();
         cluster
     }

@@ -25,7 +25,7 @@ fn a_waiting_joiner_names_each_address_and_its_cause() {
     let (_reserved, closed) = reserve();
     let both = format!("{closed},{}", broker.address);
     let mut command = ringlog(data.path(), &["--node-id", "2", "--join", &both]);
-    let mut joiner = Process(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("the binary starts"));
+    let mut joiner = Process::spawn(&mut command, Stdio::null(), Stdio::piped()).expect("the binary starts");
     let log = BufReader::new(joiner.0.stderr.take().expect("piped"));
     let warning = log.lines().map_while(Result::ok).find(|line| line.contains("this node waits"));
 

@@ -7,7 +7,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};
 use rigs::process::Process;
 use std::fs::{self, File};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// The user namespace makes root unnecessary.
 const UNSHARE: [&str; 5] = ["--user", "--map-root-user", "--pid", "--fork", "--kill-child"];
@@ -34,7 +34,7 @@ impl Init {
         let mut unshare = Command::new("unshare");
         unshare.args(UNSHARE).arg(command.get_program()).args(command.get_args()).env_remove("RUST_LOG");
         let [stdout, stderr] = [(); 2].map(|()| output.as_file().try_clone().unwrap());
-        Init { unshare: Process(unshare.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn().unwrap()), output }
+        Init { unshare: Process::spawn(&mut unshare, stdout, stderr).unwrap(), output }
     }
 
     fn after(self, text: &str) -> Init {
@@ -51,7 +51,7 @@ impl Init {
         let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.unshare.0.id())).unwrap();
         let pid = children.trim().parse().unwrap_or_else(|_| panic!("it ended early: {}", self.printed()));
         kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();
-        wait(&mut self.unshare.0).code().expect("an exit code")
+        wait(&mut self.unshare).code().expect("an exit code")
     }
 }
 

@@ -16,7 +16,7 @@ use std::process::Command;
 struct Node {
     data: PathBuf,
     file: PathBuf,
-    _held: (tempfile::TempDir, [socket2::Socket; 2]),
+    _held: (tempfile::TempDir, [rigs::ports::Reservation; 2]),
 }
 
 impl Node {

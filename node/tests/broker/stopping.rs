@@ -1,10 +1,10 @@
 //! Signals and output. Each signal that operators, terminals and wrappers use to stop a broker gives a clean shutdown,
 //! and the broker does not depend on its output being read.
 
-use crate::common::{Broker, Client, assert_contains, reserve, retry, ringlog, ringlog_at, temp_dir, wait};
+use crate::common::{Broker, Client, HANG_TIMEOUT, assert_contains, reserve, ringlog, ringlog_at, temp_dir, wait};
+use nix::sys::signal::Signal;
 use rigs::process::Process;
 use std::io::{PipeWriter, Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 
 #[test]
@@ -40,18 +40,18 @@ const PIPE_CAPACITY: usize = 65_536;
 
 /// Starts a broker whose stdout and stderr go to `output`, and waits until it listens.
 fn start_with_output(output: &PipeWriter, data: &Path) -> (Process, Client) {
-    let (_reserved, address) = reserve();
+    let (reserved, address) = reserve();
     let mut command = ringlog_at(&address, data, &["--shards", "1"]);
     let [out, err] = [output, output].map(|output| output.try_clone().expect("a descriptor"));
-    let child = Process(command.stdout(out).stderr(err).spawn().expect("the binary starts"));
-    retry(&format!("a listener at {address}"), || TcpStream::connect(&address));
-    (child, Client::connect(address.parse().expect("an address")))
+    let mut child = Process::spawn(&mut command, out, err).expect("the binary starts");
+    assert!(child.wait_for_port(reserved.address(), HANG_TIMEOUT), "no listener at {address}");
+    (child, Client::connect(reserved.address()))
 }
 
 /// Sends SIGTERM and expects a clean shutdown.
 fn stop_cleanly(mut child: Process) {
-    rigs::sys::terminate(child.0.id());
-    let status = wait(&mut child.0);
+    child.signal(Signal::SIGTERM).expect("it is our child");
+    let status = wait(&mut child);
     assert!(status.success(), "{status}");
 }
 

@@ -14,10 +14,10 @@ pub use client::{Client, batch_of};
 #[allow(unused_imports, reason = "each test binary takes what it needs")]
 pub use groups::Join;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use rigs::node::Node;
-use socket2::{Domain, Socket, Type};
+use rigs::ports::Reservation;
+use rigs::process::Process;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Debug;
@@ -27,7 +27,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
@@ -164,14 +164,11 @@ pub fn ringlog_at(address: &str, data: &Path, args: &[&str]) -> Command {
     command
 }
 
-/// An address that is bound and not listening: it refuses connections, a node can listen on it, and no other test gets
-/// it.
-pub fn reserve() -> (Socket, String) {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
-    socket.set_reuse_address(true).expect("an option");
-    socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
-    let address = socket.local_addr().expect("bound").as_socket().expect("IPv4");
-    (socket, address.to_string())
+/// A reserved port, with its address as an argument or a property takes it.
+pub fn reserve() -> (Reservation, String) {
+    let reservation = Reservation::bind().expect("a free port");
+    let address = reservation.address().to_string();
+    (reservation, address)
 }
 
 /// A log directory whose broker served `work` and was stopped cleanly.
@@ -245,18 +242,18 @@ impl Broker {
 
     /// Its process id.
     pub fn pid(&self) -> u32 {
-        self.node.process.0.id()
+        self.node.process.pid()
     }
 
     /// Sends a signal by name, e.g. `TERM`.
     pub fn signal(&self, name: &str) {
         let signal: Signal = format!("SIG{name}").parse().expect("a signal's name");
-        kill(Pid::from_raw(self.pid() as i32), signal).expect("it is our child");
+        self.node.process.signal(signal).expect("it is our child");
     }
 
     /// Waits for its end.
     pub fn wait(&mut self) -> ExitStatus {
-        wait(&mut self.node.process.0)
+        wait(&mut self.node.process)
     }
 
     /// Shuts it down with SIGTERM, which must succeed.
@@ -319,24 +316,16 @@ pub fn retry<T, E: Debug>(what: &str, mut attempt: impl FnMut() -> Result<T, E>)
 
 /// Runs a command that must exit with a failure. Returns its stderr.
 pub fn refused(mut command: Command) -> String {
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts");
+    let mut child = Process::spawn(&mut command, Stdio::piped(), Stdio::piped()).expect("the binary starts");
     let status = wait(&mut child);
-    let text = std::io::read_to_string(child.stderr.take().expect("piped")).expect("it is text");
+    let text = std::io::read_to_string(child.0.stderr.take().expect("piped")).expect("it is text");
     assert!(!status.success(), "it started");
     text
 }
 
-/// Waits for the end of a process, and kills one that hangs.
-pub fn wait(child: &mut Child) -> ExitStatus {
-    let end = Instant::now() + HANG_TIMEOUT;
-    while Instant::now() < end {
-        if let Some(status) = child.try_wait().expect("it is our child") {
-            return status;
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    let _ = child.kill();
-    panic!("the process did not end");
+/// Waits for the end of a process, which must not hang.
+pub fn wait(process: &mut Process) -> ExitStatus {
+    process.wait_for_exit(HANG_TIMEOUT).expect("the process ends")
 }
 
 /// A temporary directory that is removed on drop.

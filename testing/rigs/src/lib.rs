@@ -11,6 +11,8 @@
 //! A run is a series of lives; a life is one data folder that goes through a few dozen faults and is then thrown away, so
 //! that reading all of it stays quick. What a seed repeats here is the plan only: the kernel decides what a fault meets.
 //! Runs that a seed repeats exactly are the simulator's, in `sim`.
+//!
+//! [`process`], [`node`] and [`ports`] are also the broker launcher of `node`'s tests and of `bench`.
 
 // Other systems get the one error of `engine/build.rs`, also when they build the tests of `node`.
 #![cfg(target_os = "linux")]
@@ -21,6 +23,7 @@ pub mod history;
 pub mod life;
 pub mod node;
 pub mod places;
+pub mod ports;
 pub mod process;
 pub mod producer;
 pub mod random;

@@ -11,6 +11,7 @@ use crate::random::Random;
 use crate::read_back::{Look, look};
 use crate::requests;
 use crate::wire::{Connection, PATIENCE, WireError};
+use nix::sys::signal::Signal;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -236,7 +237,7 @@ impl Life {
             std::thread::sleep(load);
             self.report_if_ended(node);
             if let Some(later) = stopping {
-                node.terminate();
+                node.process.signal_if_running(Signal::SIGTERM);
                 std::thread::sleep(Duration::from_micros(later));
             }
             let struck = strike(&self.ground, node, &self.history, dark_us);
@@ -259,7 +260,7 @@ impl Life {
     }
 
     fn report_if_ended(&self, node: &mut Node) {
-        if let Some(status) = node.ended() {
+        if let Some(status) = node.process.exit_status() {
             let what = format!("ended by itself with {status} under load; its log ends with:\n{}", node.log());
             self.history.report(Violation::Node(what));
         }

@@ -1,4 +1,5 @@
-//! The process under test: the binary `ringlog`, found, started and waited for. The tests of `node` start it this way too.
+//! The process under test: the binary `ringlog`, found, configured, started and waited for. The tests of `node` and
+//! `bench` use this too.
 
 use crate::process::Process;
 use crate::sys;
@@ -6,7 +7,7 @@ use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -75,6 +76,21 @@ pub fn find_binary() -> Option<PathBuf> {
     me.ancestors().skip(1).take(2).map(|folder| folder.join("ringlog")).find(|path| path.is_file())
 }
 
+/// The properties that make node `id` a broker and controller of a cluster with a static quorum. Ringlog and Kafka both
+/// accept them. The addresses are indexed by node id.
+pub fn cluster_properties(id: usize, brokers: &[SocketAddr], controllers: &[SocketAddr], log_dir: &Path) -> String {
+    let voters = Vec::from_iter(controllers.iter().enumerate().map(|(id, address)| format!("{id}@{address}")));
+    format!(
+        "node.id={id}\nprocess.roles=broker,controller\ncontroller.quorum.voters={}\n\
+         listeners=PLAINTEXT://{},CONTROLLER://{}\ncontroller.listener.names=CONTROLLER\n\
+         log.dirs={}\nmin.insync.replicas=2\n",
+        voters.join(","),
+        brokers[id],
+        controllers[id],
+        log_dir.display(),
+    )
+}
+
 impl Node {
     /// Starts the process with `data` as its folder and does not wait for it.
     pub fn spawn(options: &NodeOptions, data: &Path) -> Result<Node, NodeError> {
@@ -93,23 +109,23 @@ impl Node {
         if let Some(bug) = &options.planted {
             command.env("RINGLOG_PLANTED", bug);
         }
-        sys::dies_with_us(command.stdin(Stdio::null()));
+        sys::dies_with_us(&mut command);
         Node::launch(command, |_| {})
     }
 
     /// Starts any command that prints a ready line, and does not wait for it. `on_log` gets each line of its stderr.
     pub fn launch(mut command: Command, on_log: impl Fn(&str) + Send + 'static) -> Result<Node, NodeError> {
-        let spawned = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut child = spawned.map_err(|error| NodeError::Spawn { binary: command.get_program().into(), error })?;
+        let spawned = Process::spawn(&mut command, Stdio::piped(), Stdio::piped());
+        let mut process = spawned.map_err(|error| NodeError::Spawn { binary: command.get_program().into(), error })?;
 
         let log = Arc::new(Mutex::new(VecDeque::new()));
         let (tail, (to_lines, lines)) = (Arc::clone(&log), channel());
-        drain(child.stdout.take(), move |line| drop(to_lines.send(line)));
-        drain(child.stderr.take(), move |line| {
+        drain(process.0.stdout.take(), move |line| drop(to_lines.send(line)));
+        drain(process.0.stderr.take(), move |line| {
             on_log(&line);
             keep(&tail, line);
         });
-        Ok(Node { process: Process(child), banner: Vec::new(), lines, log })
+        Ok(Node { process, banner: Vec::new(), lines, log })
     }
 
     /// Waits for the ready line, and returns the first address in it.
@@ -130,18 +146,6 @@ impl Node {
             }
         };
         Err(NodeError::NotReady { what, log: self.log() })
-    }
-
-    /// The status with which it ended by itself, if it did.
-    pub fn ended(&mut self) -> Option<ExitStatus> {
-        self.process.0.try_wait().ok().flatten()
-    }
-
-    /// Asks it to stop, and does not wait.
-    pub fn terminate(&mut self) {
-        if self.ended().is_none() {
-            sys::terminate(self.process.0.id());
-        }
     }
 
     /// The end of its log.

@@ -5,12 +5,6 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Asks the process to stop, as an operator does. `pid` is a child that was not waited for yet.
-pub fn terminate(pid: u32) {
-    // SAFETY: no memory is involved; the id cannot have been given to another process before the child is reaped.
-    unsafe { libc::kill(pid as libc::pid_t, libc::SIGTERM) };
-}
-
 /// The process that `command` starts is killed when the thread that starts it ends, so that no crash of a rig leaves one.
 pub fn dies_with_us(command: &mut Command) {
     let ask = || {

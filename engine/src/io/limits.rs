@@ -35,6 +35,13 @@ pub(super) const DROP_TIMEOUT_MS: u64 = 1000;
 /// buffers until they are acknowledged or this expires.
 pub(super) const ZERO_COPY_LINGER_MS: u32 = 1000;
 
+/// The smallest slice that is spliced into a socket, in bytes. It takes three more system calls than a copy, and keeps a
+/// whole huge page alive until the peer has read it.
+pub(super) const SPLICE_BYTES_MIN: usize = 128 << 10;
+
+/// The size of a driver's pipe, in bytes: the most that an unprivileged process gets by default.
+pub(super) const PIPE_BYTES: i32 = 1 << 20;
+
 /// After this many completions in one reap, small receives are copied out of their buffers. Otherwise a burst from many
 /// connections would pin a large buffer for each.
 pub(super) const BURST_COMPLETIONS_MIN: usize = 16;

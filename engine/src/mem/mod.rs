@@ -15,6 +15,7 @@
 
 mod buf;
 mod gauge;
+mod handover;
 mod limits;
 #[cfg(test)]
 mod oracle;
@@ -38,4 +39,4 @@ pub use track::scribble;
 pub const fn round_up_to_block(bytes: usize) -> usize {
     bytes.next_multiple_of(BLOCK)
 }
-pub(crate) use region::{page_bytes, size_for as allocated_bytes};
+pub(crate) use region::{page_bytes, prefault, size_for as allocated_bytes};

@@ -1,6 +1,7 @@
 //! One aligned allocation, from the pool, the allocator or `mmap`. Its users track which bytes are initialised.
 
 use super::gauge::Counted;
+use super::handover::Handover;
 use super::limits::{BLOCK, CLASS_MAX, CLASS_MIN, HUGE_PAGE};
 use super::{poison, pool, track};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
@@ -13,6 +14,7 @@ pub(super) struct Region {
     size: usize,
     /// Its entry on a gauge, if any.
     counted: Option<Counted>,
+    handover: Handover,
 }
 
 // SAFETY: a Region is the only owner of its memory, and neither the allocator nor munmap cares which thread frees it.
@@ -28,7 +30,7 @@ impl Region {
         poison::allow(ptr.as_ptr(), bytes);
         // SAFETY: the memory is at least as large as asked.
         poison::forbid(unsafe { ptr.as_ptr().add(bytes) }, size - bytes);
-        Region { ptr, size, counted: None }
+        Region { ptr, size, counted: None, handover: Handover::default() }
     }
 
     /// Counts this memory on `gauge` while it lives.
@@ -43,14 +45,35 @@ impl Region {
     pub(super) fn size(&self) -> usize {
         self.size
     }
+
+    pub(super) fn count_send(&self, bytes: usize) {
+        self.handover.count_send(bytes);
+    }
+
+    pub(super) fn give_pages_to_kernel(&self) -> bool {
+        self.handover.give(self.ptr, self.size)
+    }
 }
 
 impl Drop for Region {
     fn drop(&mut self) {
-        if !pool::give(self.ptr, self.size) {
+        // SAFETY: a region that is dropped has no other user.
+        let is_reusable = unsafe { self.handover.reclaim(self.ptr, self.size) };
+        // Unmapping detaches pages too. Memory of the allocator that cannot be detached is leaked.
+        let must_release = if is_reusable { !pool::give(self.ptr, self.size) } else { is_mapped(self.size) };
+        if must_release {
             // SAFETY: `ptr` came from `allocate(size)` and the pool did not take it, so this is its only owner.
             unsafe { release(self.ptr, self.size) };
         }
+    }
+}
+
+/// Maps the pages of the next buffer of `bytes` that this thread will take from its pool.
+pub(crate) fn prefault(bytes: usize) {
+    let region = Region::new(bytes);
+    for at in (0..bytes).step_by(BLOCK) {
+        // SAFETY: the byte is inside the region, which nothing else refers to.
+        unsafe { region.ptr.add(at).write_volatile(0) };
     }
 }
 

@@ -21,9 +21,9 @@ pub struct Slice {
 #[derive(Clone)]
 enum Memory {
     Static,
-    Region(#[expect(dead_code, reason = "held for its Drop")] Arc<Region>),
+    Region(Arc<Region>),
     Vec(Arc<VecMemory>),
-    Tail(#[expect(dead_code, reason = "held for its Drop")] Arc<TailMemory>),
+    Tail(Arc<TailMemory>),
 }
 
 /// A vector in parts, so that views of its bytes do not depend on how the vector itself is moved.
@@ -135,6 +135,27 @@ impl Slice {
     /// True when both are the same bytes at the same address, not merely equal ones.
     pub fn same_memory(&self, other: &Slice) -> bool {
         self.ptr == other.ptr && self.len == other.len
+    }
+
+    /// Returns true if the kernel may keep references to this slice's pages for ever. Its whole buffer then gets new
+    /// pages before it is reused. See [`handover`](super::handover) for when that is refused.
+    pub(crate) fn give_pages_to_kernel(&self) -> bool {
+        self.region().is_some_and(Region::give_pages_to_kernel)
+    }
+
+    /// Records that the slice was sent to a socket.
+    pub(crate) fn count_send(&self) {
+        if let Some(region) = self.region() {
+            region.count_send(self.len);
+        }
+    }
+
+    fn region(&self) -> Option<&Region> {
+        match &self.memory {
+            Memory::Region(region) => Some(region),
+            Memory::Tail(memory) => Some(&memory.region),
+            Memory::Static | Memory::Vec(_) => None,
+        }
     }
 }
 

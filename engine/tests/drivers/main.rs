@@ -15,6 +15,7 @@ mod refused;
 mod rig;
 mod silent_peers;
 mod sockets;
+mod splice;
 mod timing;
 mod zero_copy;
 

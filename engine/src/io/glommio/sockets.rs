@@ -110,7 +110,7 @@ impl Conn {
         iovecs: &mut Vec<libc::iovec>,
     ) -> Poll<io::Result<u32>> {
         while *sent < vectors::total(bufs) {
-            let bytes = match unless_blocked(retry_on_eintr(|| socket::send(self.fd(), bufs, *sent, iovecs))) {
+            let bytes = match unless_blocked(retry_on_eintr(|| socket::send(self.fd(), bufs, *sent, iovecs, 0))) {
                 Some(result) => result?,
                 // Waits until the socket is writable, or writes if it has become so.
                 None => {

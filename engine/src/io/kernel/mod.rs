@@ -16,6 +16,7 @@ pub(super) mod rings;
 pub(super) mod shared_datagrams;
 pub(super) mod slots;
 pub(super) mod socket;
+pub(super) mod splice;
 pub(super) mod timers;
 pub(super) mod vectors;
 pub(super) mod wake;

@@ -53,6 +53,8 @@ pub(in crate::io) struct RingOp {
     pub(in crate::io) cancelled: bool,
     /// It is a zero-copy send.
     pub(in crate::io) zero_copy: bool,
+    /// It is a send that the driver splices itself. Its SQEs only poll the socket.
+    pub(in crate::io) splices: bool,
     /// It is a UDP send that uses GSO.
     pub(in crate::io) uses_gso: bool,
     /// How an [`Op::WriteSynced`] is flushed.
@@ -168,6 +170,7 @@ impl RingOp {
             transferred: 0,
             cancelled: false,
             zero_copy: false,
+            splices: false,
             uses_gso: true,
             flush: Flush::InWrite,
             socket: None,

@@ -54,6 +54,13 @@ pub(super) fn set(socket: RawFd, level: i32, option: i32, value: i32) -> io::Res
     check(rc).map(|_| ())
 }
 
+/// Sets or clears O_NONBLOCK.
+pub(in crate::io) fn set_nonblocking(socket: RawFd, is_nonblocking: bool) -> io::Result<()> {
+    let value = i32::from(is_nonblocking);
+    // SAFETY: the kernel reads the integer we own.
+    check(unsafe { libc::ioctl(socket, libc::FIONBIO, &raw const value) }).map(drop)
+}
+
 /// Receives into the spare capacity of `buf`, which must not be full. Returns 0 at EOF.
 pub(in crate::io) fn recv(socket: RawFd, buf: &mut Buf) -> io::Result<usize> {
     // SAFETY: the spare capacity is ours and writable for its whole length.
@@ -64,17 +71,18 @@ pub(in crate::io) fn recv(socket: RawFd, buf: &mut Buf) -> io::Result<usize> {
     Ok(got)
 }
 
-/// Sends as much as the socket accepts of `bufs`, after their first `done` bytes.
+/// Sends as much as the socket accepts of `bufs`, after their first `done` bytes. `flags` is MSG_MORE or nothing.
 pub(in crate::io) fn send(
     socket: RawFd,
     bufs: &[Slice],
     done: usize,
     iovecs: &mut Vec<libc::iovec>,
+    flags: i32,
 ) -> io::Result<usize> {
     vectors::remaining(bufs, done, iovecs);
     let message = message(iovecs);
     // SAFETY: the message points to `iovecs`, which point into `bufs`, and all of them live across the call.
-    let rc = unsafe { libc::sendmsg(socket, &raw const message, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
+    let rc = unsafe { libc::sendmsg(socket, &raw const message, flags | libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
     check(rc as i64)
 }
 

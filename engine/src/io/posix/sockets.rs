@@ -2,7 +2,8 @@
 
 use super::epoll::{Epoll, Source};
 use crate::io::kernel::slots::Slots;
-use crate::io::kernel::{count, retry_on_eintr, socket, unless_blocked, vectors};
+use crate::io::kernel::splice::Splicer;
+use crate::io::kernel::{count, retry_on_eintr, socket, unless_blocked};
 use crate::io::limits::{BURST_COMPLETIONS_MIN, BURST_COPY_BYTES_MAX, RECV_BUFFER_BYTES};
 use crate::io::{ConnId, ListenerId, Op, OpCompletion, RecvInto, Token};
 use crate::mem::{Buf, Slice};
@@ -47,12 +48,12 @@ pub(super) struct Sockets {
     spare: Option<Buf>,
     /// The total of bytes copied out of receive buffers.
     copied: u64,
-    iovecs: Vec<libc::iovec>,
+    splicer: Splicer,
 }
 
 impl Sockets {
     pub(super) fn new() -> Sockets {
-        Sockets { listeners: Slots::new(), conns: Slots::new(), spare: None, copied: 0, iovecs: Vec::new() }
+        Sockets { listeners: Slots::new(), conns: Slots::new(), spare: None, copied: 0, splicer: Splicer::default() }
     }
 
     pub(super) fn adopt(&mut self, socket: TcpListener, epoll: &Epoll) -> io::Result<ListenerId> {
@@ -158,10 +159,10 @@ impl Sockets {
         }
 
         if let Some(sending) = &mut state.send
-            && let Some(result) = unless_blocked(try_send(fd, sending, &mut self.iovecs))
-            && let Some(Sending { token, bufs, .. }) = state.send.take()
+            && let Some(result) = unless_blocked(self.splicer.send(fd, &sending.bufs, &mut sending.sent))
+            && let Some(Sending { token, bufs, sent }) = state.send.take()
         {
-            out.push(OpCompletion { token, result, op: Op::Send { conn, bufs } });
+            out.push(OpCompletion { token, result: result.map(|()| count(sent)), op: Op::Send { conn, bufs } });
         }
     }
 
@@ -176,6 +177,8 @@ impl Sockets {
 
     /// Takes over a connection of another driver.
     pub(super) fn adopt_conn(&mut self, socket: OwnedFd, epoll: &Epoll) -> io::Result<ConnId> {
+        // A ring's sockets are blocking, and a splice would wait on one.
+        socket::set_nonblocking(socket.as_raw_fd(), true)?;
         register(&mut self.conns, socket, epoll).map(ConnId)
     }
 
@@ -264,14 +267,4 @@ fn copy_small_receive(into: &mut RecvInto, spare: &mut Option<Buf>) -> usize {
     large.clear();
     *spare = Some(large);
     len
-}
-
-/// Continues a send; `WouldBlock` while it must wait for the socket.
-fn try_send(fd: RawFd, sending: &mut Sending, iovecs: &mut Vec<libc::iovec>) -> io::Result<u32> {
-    let total = vectors::total(&sending.bufs);
-    while sending.sent < total {
-        let sent = retry_on_eintr(|| socket::send(fd, &sending.bufs, sending.sent, iovecs))?;
-        sending.sent += sent;
-    }
-    Ok(count(total))
 }

@@ -13,6 +13,7 @@ mod entry;
 mod kernel;
 mod queue;
 mod route;
+mod send;
 pub(super) mod setup;
 mod teardown;
 mod zero_copy;
@@ -26,8 +27,9 @@ use super::kernel::files::Files;
 use super::kernel::ring_op::{self, Flush, RingOp, Scratch, Step};
 use super::kernel::ring_sockets::RingSockets;
 use super::kernel::slots::Slots;
+use super::kernel::splice::Splicer;
 use super::kernel::wake::EventWaker;
-use super::kernel::{fs, rings, socket, vectors};
+use super::kernel::{fs, rings, socket};
 use super::limits::{BURST_COMPLETIONS_MIN, RECV_BUFFER_BYTES};
 use super::{Caps, ConnId, DetachedConn, DetachedSocket, FileId, ListenerId, Op, RecvInto, Token, UdpId};
 use crate::mem::{BLOCK, Buf};
@@ -71,6 +73,7 @@ pub struct UringDriver {
     /// Whether the eventfd read is in flight.
     wake_armed: bool,
     zero_copy: ZeroCopy,
+    splicer: Splicer,
     completions: Vec<Completion>,
 }
 
@@ -132,6 +135,7 @@ impl UringDriver {
             wake_count: Box::new(0),
             wake_armed: false,
             zero_copy: ZeroCopy::new(sends_zero_copy),
+            splicer: Splicer::default(),
             completions: Vec::new(),
         };
         driver.arm_wake();
@@ -189,22 +193,6 @@ impl UringDriver {
             // entry completes. Drop waits for that or leaks them.
             unsafe { self.queue.push(entry) };
         }
-    }
-
-    fn start_send(&mut self, token: Token, op: Op) {
-        let fd = self.sockets.begin(&op);
-        let zero_copy = match &op {
-            Op::Send { conn, bufs } => {
-                self.zero_copy.is_worthwhile(vectors::total(bufs)) && self.sends_zero_copy(*conn, fd)
-            }
-            _ => false,
-        };
-        self.submit_op_with(token, op, fd, zero_copy);
-    }
-
-    fn sends_zero_copy(&mut self, conn: ConnId, fd: RawFd) -> bool {
-        let is_eligible = || self.zero_copy.applies_to(socket::local(fd), socket::peer(fd));
-        *self.sockets.zero_copy(conn).get_or_insert_with(is_eligible)
     }
 
     fn start_disk(&mut self, token: Token, op: Op) {
@@ -273,6 +261,9 @@ impl UringDriver {
         let provided = self.bufring.as_mut().and_then(|ring| ring.take(flags, count, is_burst));
 
         let Some(ring_op) = self.ring_ops.get_mut(slot) else { unreachable!("a slot is kept until its completion") };
+        if ring_op.splices {
+            return self.continue_splice(slot, result);
+        }
         match ring_op.step(result, provided) {
             Step::Finished(result) => {
                 if let Some(result) = self.zero_copy.on_result(slot, result) {

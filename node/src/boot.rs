@@ -17,6 +17,7 @@ pub(crate) use mounts::AUTO_FORMAT;
 
 use crate::banner::Banner;
 use crate::budget::{ShardBudget, TaskLimit};
+use crate::cache_memory::{self, CachePolicy};
 use crate::cluster::standalone;
 use crate::config::listeners::Listener;
 use crate::config::{Config, ConfigError, Environment, notice};
@@ -218,6 +219,8 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
 
             announce_ready(&banner, &config, &sockets, counts);
             sys::release_free_memory();
+            let policy = CachePolicy::new(&config.statics, machine.memory_bytes, budget.total_bytes(shard_count));
+            cache_memory::lend(Arc::clone(&shards.cache_budget), policy).map_err(system("start a thread"))?;
             data_dir::keep_reserves(settings.data_dirs.clone()).map_err(system("start a thread"))?;
         }
         Err(ShardsError::StoppedEarly) => {}

@@ -9,7 +9,7 @@ use engine::log::{CompactionPace, LogLimits};
 use std::path::PathBuf;
 
 /// The buffers of all shards together may use `1 / BUFFERS_DIVISOR` of the memory. The rest is for indexes, state and
-/// the page cache.
+/// what the read caches [borrow](crate::cache_memory).
 const BUFFERS_DIVISOR: u64 = 2;
 
 /// The minimum of a shard's buffers, in bytes. One request of the largest default size must fit.
@@ -26,7 +26,7 @@ const PROCESS_BYTES: u64 = 32 << 20;
 /// shards' tail caches.
 const OFFSET_MAP_DIVISOR: u64 = 4 * BUFFERS_DIVISOR;
 
-/// The maximum of a shard's buffers, in bytes. Further memory is more useful as page cache.
+/// The maximum of a shard's buffers, in bytes. Further memory is more useful to the read caches.
 const SHARD_MAX: u64 = 1 << 30;
 
 /// The size to which a journal may grow. With 1,000 active partitions, each is then flushed 160 KiB at a time.
@@ -67,6 +67,11 @@ impl ShardBudget {
             unwritten_bytes: whole / 4,
             legacy_bytes: whole / 4,
         }
+    }
+
+    /// What the buffers of `shards` shards may hold together.
+    pub(crate) fn total_bytes(self, shards: usize) -> u64 {
+        (self.network_bytes + self.cold_bytes + self.tail_bytes + self.unwritten_bytes) as u64 * shards as u64
     }
 
     /// How many shards fit into `memory_bytes` if all reach their limits at once; at least one.

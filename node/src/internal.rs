@@ -39,6 +39,11 @@ pub fn attach_bucket(shard: &mut Shard<Direct>, port: Box<dyn Port>, upload_byte
     shard.attach_bucket(port, RemoteBudget { upload_bytes, cache_bytes });
 }
 
+/// Lets the shards' read caches borrow `bytes`.
+pub fn lend_to_caches(scanned: &ScanResult, bytes: usize) {
+    scanned.cache_budget().set_limit(bytes);
+}
+
 /// Replaces the default flush policy, for `shards` shards.
 pub fn with_flush_policy(scanned: ScanResult, shards: usize, policy: FlushPolicy) -> ScanResult {
     scanned.with_flush_policy(shards, policy)

@@ -8,6 +8,7 @@ mod authenticator;
 mod banner;
 pub mod boot;
 pub mod budget;
+mod cache_memory;
 pub mod cluster;
 pub mod commands;
 pub mod config;

@@ -51,12 +51,34 @@ fn tasks(read: &impl Fn(&Path) -> Option<String>) -> usize {
 
 /// The tightest of the control groups' limits and the installed memory. `read` gives a file's text.
 fn memory_bytes(read: &impl Fn(&Path) -> Option<String>) -> u64 {
-    let installed = read(Path::new("/proc/meminfo")).and_then(|text| installed_bytes(&text));
+    let installed = read(Path::new("/proc/meminfo")).and_then(|text| meminfo_bytes(&text, "MemTotal:"));
     let limits = groups(read, "memory").into_iter().filter_map(|group| {
         let file = if group.is_v1 { "memory.limit_in_bytes" } else { "memory.max" };
         read(&group.dir.join(file))?.trim().parse::<u64>().ok()
     });
     limits.chain(installed).min().unwrap_or(MEMORY_UNKNOWN)
+}
+
+/// The memory that this process could take now without swapping or meeting a cgroup's limit; 0 if that is unknown.
+pub(crate) fn available_bytes() -> u64 {
+    available(&|path: &Path| fs::read_to_string(path).ok())
+}
+
+/// A cgroup's usage includes its page cache, whose inactive part the kernel reclaims before it enforces a limit.
+fn available(read: &impl Fn(&Path) -> Option<String>) -> u64 {
+    let on_machine = read(Path::new("/proc/meminfo")).and_then(|text| meminfo_bytes(&text, "MemAvailable:"));
+    let in_groups = groups(read, "memory").into_iter().filter_map(|group| {
+        let (limits, usage, inactive) = match group.is_v1 {
+            true => (&["memory.limit_in_bytes"][..], "memory.usage_in_bytes", "total_inactive_file "),
+            false => (&["memory.max", "memory.high"][..], "memory.current", "inactive_file "),
+        };
+        let number = |file: &str| read(&group.dir.join(file))?.trim().parse::<u64>().ok();
+        let limit = limits.iter().filter_map(|file| number(file)).min()?;
+        let stat = read(&group.dir.join("memory.stat")).unwrap_or_default();
+        let reclaimable = stat.lines().find_map(|line| line.strip_prefix(inactive)?.parse().ok()).unwrap_or(0);
+        Some(limit.saturating_sub(number(usage).unwrap_or(limit).saturating_sub(reclaimable)))
+    });
+    in_groups.chain(on_machine).min().unwrap_or(0)
 }
 
 /// The tightest CPU quota, in whole cores. Without one, cgroup v2 reports `max` and v1 reports -1.
@@ -75,9 +97,9 @@ fn quota(read: &impl Fn(&Path) -> Option<String>) -> Option<usize> {
     quotas.min()
 }
 
-/// Bytes in the line `MemTotal:  16384 kB`.
-fn installed_bytes(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+/// Bytes in the line that starts with `label`, such as `MemTotal:  16384 kB`.
+fn meminfo_bytes(meminfo: &str, label: &str) -> Option<u64> {
+    let line = meminfo.lines().find_map(|line| line.strip_prefix(label))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1024)
 }
@@ -114,6 +136,26 @@ mod tests {
 
     fn text(files: &[(&str, &str)], path: &Path) -> Option<String> {
         files.iter().find(|(name, _)| Path::new(name) == path).map(|(_, text)| text.to_string())
+    }
+
+    #[test]
+    fn the_available_memory_is_the_least_that_any_limit_leaves() {
+        let meminfo = ("/proc/meminfo", "MemTotal: 100 kB\nMemAvailable:     50 kB\n");
+        let v2 = [meminfo, ("/proc/self/cgroup", "0::/a\n"), ("/sys/fs/cgroup/a/memory.current", "3000\n")];
+        let v1 =
+            [meminfo, ("/proc/self/cgroup", "4:memory:/\n"), ("/sys/fs/cgroup/memory/memory.usage_in_bytes", "3000")];
+        let max = ("/sys/fs/cgroup/a/memory.max", "8000\n");
+        for (base, files, bytes) in [
+            (&[][..], &[][..], 0),
+            (&v2, &[("/sys/fs/cgroup/a/memory.max", "max\n")], 51_200),
+            (&v2, &[max], 5000),
+            (&v2, &[max, ("/sys/fs/cgroup/a/memory.high", "2000\n")], 0),
+            (&v2, &[max, ("/sys/fs/cgroup/a/memory.stat", "active_file 9\ninactive_file 1000\n")], 6000),
+            (&v1, &[("/sys/fs/cgroup/memory/memory.limit_in_bytes", "4000\n")], 1000),
+        ] {
+            let files = [base, files].concat();
+            assert_eq!(available(&|path: &Path| text(&files, path)), bytes, "{files:?}");
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ use broker::internal::Storage;
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
 use broker::{Broker, ShardId};
-use engine::internal::{Devices, FlushPolicy};
+use engine::internal::{CacheBudget, Devices, FlushPolicy};
 use engine::io::Op;
 use engine::log::{self, CheckpointedLog, FoundLog, LogSet, ShardDir};
 use engine::shard::{Io, join_bounded};
@@ -106,6 +106,12 @@ impl ScanResult {
     /// Replaces the default flush policy, for `shards` shards.
     pub(crate) fn with_flush_policy(self, shards: usize, policy: FlushPolicy) -> ScanResult {
         ScanResult { devices: Some(Devices::new(shards, policy)), ..self }
+    }
+
+    /// The memory that the shards' read caches may borrow.
+    pub(crate) fn cache_budget(&self) -> Arc<CacheBudget> {
+        let Some(devices) = &self.devices else { unreachable!("a scan ends with the devices") };
+        Arc::clone(devices.cache_budget())
     }
 
     /// The topics that the controller is to import.

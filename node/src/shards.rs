@@ -26,6 +26,7 @@ use crate::remote_storage::RemoteStorage;
 use crate::sys::Signals;
 use crate::transports::{self, Bindings, Prepared};
 use crate::{mailboxes, output};
+use engine::internal::CacheBudget;
 use engine::io::{Caps, Waker};
 use engine::log::ShutdownError;
 use node_storage::quorum_log::Inspected;
@@ -114,6 +115,8 @@ pub struct Shards {
     highest_producer_id: Option<i64>,
     live: Reconfigurer,
     pub(crate) supplements: Vec<SupplementSlot>,
+    /// What the read caches may borrow, once the logs are open.
+    pub(crate) cache_budget: Arc<CacheBudget>,
     /// Each shard's channel for metrics requests, and the shared lifecycle state. Present once the drivers are open.
     pub observed: Option<(Vec<crate::metrics::ProbeSender>, Arc<Lifecycle>)>,
     /// The capabilities of the I/O driver.
@@ -141,6 +144,7 @@ impl Spawned {
         let _ = (output::out(), output::err());
 
         let Report::Scanned(scanned) = shards.next_startup_report()? else { return Err(ShardsError::Gone) };
+        shards.cache_budget = scanned.cache_budget();
         for (inbox, logs) in shards.commands.iter().zip(scanned.split_by_shard(wakers.len())) {
             shards.send(inbox, Command::Recover(Box::new(logs)))?;
         }
@@ -200,6 +204,7 @@ impl Shards {
             highest_producer_id: None,
             live: settings.live.clone(),
             supplements: Vec::new(),
+            cache_budget: Arc::default(),
             observed: None,
             caps: Caps::default(),
         };

@@ -81,8 +81,8 @@ impl RetentionHolds {
 /// shards that share their [`Devices`](crate::internal::Devices).
 #[derive(Clone, Debug)]
 pub struct LogLimits {
-    /// The memory for recently appended batches. Unwritten batches may exceed it, and the read cache takes up to a
-    /// quarter more.
+    /// The memory for recently appended batches. Unwritten batches may exceed it, and the read cache has up to a
+    /// quarter more of its own.
     pub tail_cache_bytes: usize,
     /// With this many bytes appended but not yet written, appends fail with
     /// [`AppendError::Busy`](crate::internal::AppendError::Busy).

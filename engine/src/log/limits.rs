@@ -64,12 +64,29 @@ pub(crate) const READ_BYTES: usize = 1 << 20;
 pub(crate) const READ_AHEAD_FETCHES: usize = 8;
 pub(crate) const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
 
-/// The read cache gets a quarter of the tail caches' limit, up to this many bytes. Repeated reads that miss it use the
-/// page cache.
-pub(crate) const READ_CACHE_BYTES_MAX: usize = 32 << 20;
+/// A shard's read cache always has a quarter of its tail caches' limit, up to this many bytes. It borrows any more.
+pub(crate) const READ_CACHE_OWN_BYTES_MAX: usize = 32 << 20;
 
-/// The granularity at which a segment's reads are remembered: one bit of a `u128` each.
-pub(crate) const READ_HISTORY_BYTES: u64 = (SEGMENT_BYTES_MAX + 1) / u128::BITS as u64;
+/// An extent stays cached for this many times `idle_ms`, a minute by default. Hits do not extend that, or a client that
+/// keeps polling would hide corruption on disk for ever.
+pub(crate) const READ_CACHE_IDLE_PERIODS: u64 = 6;
+
+/// A read that reaches the end of its segment is cached only from this size on. Smaller ones would fill the cache with
+/// the ends of quiet logs, such as those that coordinators load once.
+pub(crate) const READ_CACHE_LAST_EXTENT_BYTES_MIN: u64 = 128 << 10;
+
+/// How often a shard that has borrowed memory checks whether it must return some, in milliseconds.
+pub(crate) const CACHE_BUDGET_CHECK_MS: u64 = 250;
+
+/// The most extents that one turn of the event loop frees for their age or for a lower limit.
+pub(crate) const CACHE_EVICTIONS_MAX: usize = 64;
+
+/// Mapping new memory is slow below this rate, which a disk may exceed. One slow mapping counts for this long.
+pub(crate) const SLOW_MAPPING_BYTES_PER_S: u64 = 1_000_000_000;
+pub(crate) const SLOW_MAPPING_MS: u64 = 5000;
+
+/// How long a shard counts as contended, in milliseconds. A busy log fills a chunk in less.
+pub(crate) const CONTENTION_MS: u64 = 100;
 
 /// The bytes that one step of a move between log directories copies. At most this much is left to copy when appends are
 /// paused.

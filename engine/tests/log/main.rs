@@ -19,6 +19,7 @@ mod journal;
 mod leases;
 mod log_bounds;
 mod name_reuse;
+mod read_cache;
 mod read_path;
 mod recorder;
 mod repair;

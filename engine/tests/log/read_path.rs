@@ -10,10 +10,10 @@ const BATCH: usize = 10_000;
 const FETCH: usize = 10 * BATCH;
 const FIRST_SEGMENT: &str = "/data/t-0/00000000000000000000.log";
 
-/// A log of `batches` records that are only on disk, with a read cache of 2 MiB that keeps them for 100 ms.
+/// A log of `batches` records that are only on disk, with a read cache of 2 MiB that keeps them for 96 ms.
 fn cold(world: &SimWorld, batches: usize, per_segment: usize) -> (Rig, LogId, Recorded) {
     let config = LogConfig { segment_bytes: (per_segment * BATCH) as u64, retention_ms: -1, ..LogConfig::default() };
-    let limits = LogLimits { tail_cache_bytes: 8 << 20, idle_ms: 200, journal_bytes: 0, ..quiet() };
+    let limits = LogLimits { tail_cache_bytes: 8 << 20, idle_ms: 16, journal_bytes: 0, ..quiet() };
     let (mut rig, _) = boot(world, &config, limits.clone());
     let id = rig.create("t-0", config.clone());
     rig.write_many(id, batches, 1, BATCH);
@@ -62,21 +62,18 @@ fn a_sequential_consumer_does_not_wait_for_the_disk() {
 }
 
 #[test]
-fn only_a_replay_uses_the_page_cache_and_is_verified_again() {
+fn a_replay_after_the_cache_has_expired_is_read_from_the_device_and_verified_again() {
     let world = SimWorld::new(1);
     let (mut rig, id, recording) = cold(&world, 101, 100);
-    consume(&mut rig, id, 100);
-    assert_eq!(recording.take().page_cache_bytes, 0);
+    for _ in 0..2 {
+        consume(&mut rig, id, 100);
+        let pass = recording.take();
+        assert!(pass.direct_reads.iter().sum::<usize>() >= 100 * BATCH && pass.page_cache_bytes == 0, "{pass:?}");
+        rig.pass(150);
+    }
 
-    rig.pass(150);
-    consume(&mut rig, id, 100);
-    let replay = recording.take();
-    assert!(replay.direct_reads.is_empty() && replay.page_cache_bytes >= 100 * BATCH, "{replay:?}");
-
-    rig.pass(150);
     world.flip_bit(FIRST_SEGMENT, 5000, 1).unwrap();
     assert!(matches!(fetch(&mut rig, id, 0), Err(ReadError::Corrupt { .. })));
-    assert_eq!(recording.take().direct_reads.len(), 1, "the device has the last word");
 }
 
 #[test]
@@ -139,20 +136,4 @@ fn large_fetches_are_read_ahead_in_larger_steps() {
     }
     let reads = recording.take().direct_reads;
     assert!(reads.len() <= 8 && reads.iter().all(|bytes| *bytes <= 4 << 20), "{reads:?}");
-}
-
-#[test]
-fn the_read_cache_takes_its_memory_from_the_tails() {
-    let config = LogConfig { retention_ms: -1, ..LogConfig::default() };
-    let limits = LogLimits { tail_cache_bytes: 64 << 20, idle_ms: 60_000, journal_bytes: 0, ..quiet() };
-    let (mut rig, _) = boot(&SimWorld::new(1), &config, limits);
-    let id = rig.create("t-0", config);
-    for _ in 0..70 {
-        rig.write(id, 1, 1_000_000);
-    }
-    assert!(rig.set().tail_cache_bytes() > 40 << 20);
-
-    (0..20).for_each(|from| _ = fetch(&mut rig, id, from).unwrap());
-    let held = rig.set().tail_cache_bytes();
-    assert!((20 << 20..=36 << 20).contains(&held), "{held} bytes of tails beside a cache of 16 MiB");
 }

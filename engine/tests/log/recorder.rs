@@ -1,6 +1,7 @@
 //! A simulated driver that records disk operations, for tests that count them.
 
 use crate::rig::Rig;
+use engine::internal::Devices;
 use engine::io::sim::{SimDriver, SimWorld};
 use engine::io::{Caps, Driver, FileId, ListenerId, Op, OpCompletion, OpenMode, Token, Waker};
 use engine::log::{LogConfig, LogLimits};
@@ -38,21 +39,37 @@ pub(crate) fn quiet() -> LogLimits {
 }
 
 pub(crate) fn boot(world: &SimWorld, config: &LogConfig, limits: LogLimits) -> (Rig, Recorded) {
-    world.write_file("/data/.keep", b"").unwrap();
-    let recording = Recorded::default();
-    let driver = Recorder {
-        inner: world.restart(),
-        modes: BTreeMap::new(),
-        is_segment: BTreeMap::new(),
-        segment_writes: 0,
-        recording: Rc::clone(&recording),
-    };
+    let (driver, recording) = Recorder::new(world);
     let rig = Rig::boot(Box::new(driver), Path::new("/data"), config, limits);
     recording.take();
     (rig, recording)
 }
 
+/// As [`boot`] in an empty world, for a shard that uses `devices`.
+pub(crate) fn boot_sharing(
+    world: &SimWorld,
+    devices: &Devices,
+    config: &LogConfig,
+    limits: LogLimits,
+) -> (Rig, Recorded) {
+    let (driver, recording) = Recorder::new(world);
+    (Rig::shard_of(devices, 0, Box::new(driver), config, &limits), recording)
+}
+
 impl Recorder {
+    fn new(world: &SimWorld) -> (Recorder, Recorded) {
+        world.write_file("/data/.keep", b"").unwrap();
+        let recording = Recorded::default();
+        let driver = Recorder {
+            inner: world.restart(),
+            modes: BTreeMap::new(),
+            is_segment: BTreeMap::new(),
+            segment_writes: 0,
+            recording: Rc::clone(&recording),
+        };
+        (driver, recording)
+    }
+
     fn is_segment_write(&self, op: &Op) -> bool {
         matches!(op, Op::WriteV { file, .. } | Op::WriteSynced { file, .. } if self.is_segment.get(file) == Some(&true))
     }

@@ -147,12 +147,21 @@ impl Rig {
         config: &LogConfig,
         limits: &LogLimits,
     ) -> Vec<Rig> {
-        let shard = |number| {
-            let (io, dirs) = (Io::new(Box::new(world.driver())), vec![ShardDir { path: DATA.into(), incarnation: 1 }]);
-            let set = LogSet::sharing(devices, io.clone(), limits.clone(), number, dirs);
-            Rig::empty(io, set, Path::new(DATA), config, limits.clone())
-        };
+        let shard = |number| Rig::shard_of(devices, number, Box::new(world.driver()), config, limits);
         (0..count as u16).map(shard).collect()
+    }
+
+    /// One such shard.
+    pub(crate) fn shard_of(
+        devices: &Devices,
+        number: u16,
+        driver: Box<dyn Driver>,
+        config: &LogConfig,
+        limits: &LogLimits,
+    ) -> Rig {
+        let (io, dirs) = (Io::new(driver), vec![ShardDir { path: DATA.into(), incarnation: 1 }]);
+        let set = LogSet::sharing(devices, io.clone(), limits.clone(), number, dirs);
+        Rig::empty(io, set, Path::new(DATA), config, limits.clone())
     }
 
     fn empty(io: Io, set: LogSet, data: &Path, config: &LogConfig, limits: LogLimits) -> Rig {

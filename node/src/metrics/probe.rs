@@ -59,6 +59,7 @@ pub(crate) struct Supplement {
     pub(crate) is_isolated: bool,
     pub(crate) records_set_aside: u64,
     pub(crate) repairs_completed: u64,
+    pub(crate) read_cache_bytes: usize,
     pub(crate) job_stall: Option<String>,
     pub(crate) has_metadata_conflict: bool,
     pub(crate) regions: Vec<protocol::region::Report>,

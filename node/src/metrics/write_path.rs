@@ -1,8 +1,8 @@
-//! The metrics of each shard's write path and event loop.
+//! The metrics of each shard's write path, read cache and event loop.
 
 use super::probe::Supplement;
 use console::exposition::Exposition;
-use console::exposition::Kind::{Counter, Histogram};
+use console::exposition::Kind::{Counter, Gauge, Histogram};
 use engine::internal::{FlushStats, LatencyHistogram};
 
 type Named<F> = (&'static str, &'static str, F);
@@ -48,6 +48,11 @@ pub(super) fn families(shards: &[Supplement], out: &mut Exposition<'_>) {
     for (name, help, count) in COUNTERS {
         out.family(name, Counter, help);
         shards.iter().enumerate().for_each(|(shard, it)| _ = out.series(&[("shard", &shard)], count(it)));
+    }
+
+    out.family("ringlog_read_cache_bytes", Gauge, "Memory in the cache of records for lagging consumers.");
+    for (shard, it) in shards.iter().enumerate() {
+        out.series(&[("shard", &shard)], it.read_cache_bytes as u64);
     }
 
     for (name, help, histogram) in HISTOGRAMS {

@@ -49,7 +49,16 @@ pub fn setup(shards: usize, log_limits: LogLimits, statics: &[(&str, &str)]) -> 
     let statics = statics.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
     let mut broker = BrokerSettings::new(1, listeners, statics);
     broker.cluster_id = Some("a simulated cluster 00".to_owned());
-    Setup { shards, folders: 1, log_limits, policy: Default::default(), network_bytes: 4 << 20, quic: None, broker }
+    Setup {
+        shards,
+        folders: 1,
+        log_limits,
+        policy: Default::default(),
+        cache_bytes: 0,
+        network_bytes: 4 << 20,
+        quic: None,
+        broker,
+    }
 }
 
 impl Host {

@@ -9,6 +9,8 @@ pub const MARKS: &[&str] = &[
     "engine: the journal wrapped around",
     "engine: a sweep left a partial block in the journal",
     "engine: logs shared a flush",
+    "engine: the read cache borrowed memory",
+    "engine: a chunk of the tail cache moved to the read cache",
     "engine: a journal was kept across a restart",
     "engine: the journal was replayed into its segments",
     "engine: a segment was created from the journal",

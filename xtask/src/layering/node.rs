@@ -11,7 +11,7 @@ const SOURCES: &str = "node/src";
 /// From the lowest layer up. Modules that are joined by `+` share a layer: the command line's syntax contains every
 /// command, and some commands parse the command lines of other processes.
 const ORDER: &str = "sys systemd output logging log_throttle machine version failure help start_args budget driver \
-    counters lifecycle request_kinds disk_reads journal_dirs store mailboxes zero_copy \
+    cache_memory counters lifecycle request_kinds disk_reads journal_dirs store mailboxes zero_copy \
     listen zookeeper format_state kafka_bootstrap initial_users initial_topics config \
     security_checks credential_reload authenticator reconfig shard_settings \
     transports cluster ensemble schema_registry metrics recover shard remote_storage shards \

@@ -20,6 +20,7 @@ use crate::io::Waker;
 use crate::log::config::LogLimits;
 use crate::log::disk::descriptors::Descriptors;
 use crate::log::disk::scheduler::DiskScheduler;
+use crate::log::read::growth::CacheBudget;
 use crate::log::sharing::{ShardIndex, lock};
 use crate::log::write::journal::Journal;
 use crate::log::write::policy::FlushPolicy;
@@ -50,6 +51,7 @@ struct Shared {
     /// Each [`PendingRename`] holds a clone.
     pending_renames: Arc<()>,
     descriptors: Arc<Descriptors>,
+    cache_budget: Arc<CacheBudget>,
 }
 
 /// Exists while a partition directory is being renamed to free its name, until the rename is durable.
@@ -80,7 +82,13 @@ impl Devices {
             moving,
             pending_renames,
             descriptors: Arc::default(),
+            cache_budget: Arc::default(),
         }))
+    }
+
+    /// The memory that the read caches of all shards may borrow.
+    pub fn cache_budget(&self) -> &Arc<CacheBudget> {
+        &self.0.cache_budget
     }
 
     pub(crate) fn policy(&self) -> FlushPolicy {

@@ -58,19 +58,11 @@ pub(crate) fn read_mode(io: &Io) -> OpenMode {
     if io.caps().direct { OpenMode::ReadDirect } else { OpenMode::Read }
 }
 
-/// How a consumer's read reaches a segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Route {
-    /// With [`read_mode`].
-    Direct,
-    PageCache,
-}
-
 /// An LRU cache of the segment files that are open for reading.
 pub(crate) struct ReadFileCache {
     max: usize,
     clock: u64,
-    open: BTreeMap<(LogId, i64, Route), (u64, Rc<OpenFile>)>,
+    open: BTreeMap<(LogId, i64), (u64, Rc<OpenFile>)>,
 }
 
 impl ReadFileCache {
@@ -78,29 +70,28 @@ impl ReadFileCache {
         ReadFileCache { max, clock: 0, open: BTreeMap::new() }
     }
 
-    pub(crate) fn find(&mut self, log: LogId, segment: i64, route: Route) -> Option<Rc<OpenFile>> {
+    pub(crate) fn find(&mut self, log: LogId, segment: i64) -> Option<Rc<OpenFile>> {
         self.clock += 1;
-        let (used, file) = self.open.get_mut(&(log, segment, route))?;
+        let (used, file) = self.open.get_mut(&(log, segment))?;
         *used = self.clock;
         Some(Rc::clone(file))
     }
 
-    pub(crate) fn put(&mut self, log: LogId, segment: i64, route: Route, file: &Rc<OpenFile>) {
+    pub(crate) fn put(&mut self, log: LogId, segment: i64, file: &Rc<OpenFile>) {
         self.clock += 1;
         if self.open.len() >= self.max {
             let oldest = self.open.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key);
             oldest.and_then(|key| self.open.remove(&key));
         }
-        self.open.insert((log, segment, route), (self.clock, Rc::clone(file)));
+        self.open.insert((log, segment), (self.clock, Rc::clone(file)));
     }
 
     pub(crate) fn forget(&mut self, log: LogId, segment: i64) {
-        self.open.remove(&(log, segment, Route::Direct));
-        self.open.remove(&(log, segment, Route::PageCache));
+        self.open.remove(&(log, segment));
     }
 
     pub(crate) fn forget_log(&mut self, log: LogId) {
-        self.open.retain(|&(owner, ..), _| owner != log);
+        self.open.retain(|&(owner, _), _| owner != log);
     }
 
     /// Closes all files. Returns whether there were any.

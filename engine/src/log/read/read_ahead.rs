@@ -1,23 +1,20 @@
 //! Loads extents of a segment into the [read cache](super::read_cache): on demand, and ahead of sequential consumers.
 //!
-//! The first read of a range is direct, which costs no copy and keeps a one-time catch-up from evicting the page cache.
-//! A range that is read again goes through the page cache, so that the machine's free memory serves further reads.
-//! Checksums are verified either way, and a bad one from the page cache is confirmed by a direct read.
+//! Reads are direct, which costs no copy, and returns what is on the disk. Checksums are verified once, on the way in.
 
 use super::read_cache::{Extent, ExtentUse, Location, ReadCache};
 use super::reader::{DiskReader, PlannedSegment};
 use crate::log::config::LogId;
-use crate::log::disk::open_file::{OpenFile, Route};
+use crate::log::disk::open_file::OpenFile;
 use crate::log::disk::scheduler::Background;
 use crate::log::event::ReadError;
 use crate::log::format::scan::{Parsed, parse_batch};
-use crate::log::limits::{BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_BYTES, READ_HISTORY_BYTES};
+use crate::log::limits::{BLOCK_BYTES, READ_AHEAD_BYTES_MAX, READ_BYTES, READ_CACHE_LAST_EXTENT_BYTES_MIN};
 use crate::mem::Buf;
 use crate::shard::{Permit, Semaphore};
 use records::batch::layout::HEADER_LEN;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io;
-use std::ops::Range;
 use std::rc::Rc;
 
 /// One read from a segment file.
@@ -30,29 +27,6 @@ pub(crate) struct ExtentLoad {
     pub(crate) wanted_bytes: usize,
     /// The read stops at this position.
     pub(crate) end: u64,
-}
-
-/// Which parts of a segment consumers have read to their end: one bit per [`READ_HISTORY_BYTES`].
-#[derive(Debug, Default)]
-pub(crate) struct ReadHistory(Cell<u128>);
-
-impl ReadHistory {
-    /// Whether consumers have read the part that contains `position` before.
-    fn was_read(&self, position: u64) -> bool {
-        self.0.get() & history_bit(position) != 0
-    }
-
-    /// Records a read. The last part of an active segment is never marked, which mostly keeps page cache reads away
-    /// from blocks that are being written with direct I/O.
-    fn record_read(&self, range: Range<u64>, sealed_bytes: Option<u64>) {
-        if history_bit(range.start) != history_bit(range.end) || sealed_bytes == Some(range.end) {
-            self.0.set(self.0.get() | history_bit(range.start));
-        }
-    }
-}
-
-fn history_bit(position: u64) -> u128 {
-    1_u128.unbounded_shl((position / READ_HISTORY_BYTES) as u32)
 }
 
 /// Marks a read as in flight until it ends or its task is dropped.
@@ -137,30 +111,20 @@ impl DiskReader {
         }
 
         let _file_permit = self.file_permits.acquire().await;
-        let is_reread = segment.read_history.was_read(batch.position) && self.is_healthy(batch.log, segment);
-        // The shard's own thread copies from the page cache, so those reads are kept short.
-        let len = load.len(if is_reread { load.wanted_bytes.min(READ_BYTES) } else { load.wanted_bytes });
-        let reread = if is_reread { self.read_page_cache(segment, batch, len).await } else { None };
-        let (extent, is_intact) = match reread {
-            Some(extent) => (extent, true),
-            None => {
-                let direct = self.file(batch.log, segment, Route::Direct).await?;
-                // The permit is held while yielding to group commits. Otherwise many readers together would keep the
-                // disk busy.
-                let _read_permit = self.read_permits.acquire().await;
-                let len = load.len(self.scheduler.admit(&self.io, Background::CatchUp, len).await);
-                let read = self.read_extent(&direct, segment, batch.position, len).await;
-                read.map_err(|error| self.io_error(batch.log, segment, &error))?
-            }
-        };
+        let file = self.file(batch.log, segment).await?;
+        // The permit is held while yielding to group commits. Otherwise many readers together would keep the disk busy.
+        let read_permit = self.read_permits.acquire().await;
+        let len = load.len(self.scheduler.admit(&self.io, Background::CatchUp, load.len(load.wanted_bytes)).await);
+        let read = self.read_extent(&file, segment, batch.position, len).await;
+        drop(read_permit);
+        let (extent, is_intact) = read.map_err(|error| self.io_error(batch.log, segment, &error))?;
 
-        segment.read_history.record_read(batch.position..extent.verified_end, segment.sealed_bytes());
-        // A read that reaches the segment's end leaves little to share, so it is not cached, and the next fetch reads
-        // the file again.
-        let is_worth_caching = usage == ExtentUse::ReadAhead || extent.verified_end < segment.written_bytes;
-        if is_worth_caching && is_intact && extent.verified_end > batch.position && self.is_healthy(batch.log, segment)
-        {
-            self.cache.borrow_mut().insert(batch, extent.clone(), usage, self.io.now());
+        let verified_bytes = extent.verified_end - batch.position;
+        let is_worth_caching = usage == ExtentUse::ReadAhead
+            || extent.verified_end < segment.written_bytes
+            || verified_bytes >= READ_CACHE_LAST_EXTENT_BYTES_MIN;
+        if is_worth_caching && is_intact && verified_bytes > 0 && self.is_healthy(batch.log, segment) {
+            self.cache.borrow_mut().insert(batch, extent.clone(), usage);
         }
         Ok(extent)
     }
@@ -179,14 +143,6 @@ impl DiskReader {
             );
             Loading { cache: &self.cache, batch: load.batch, _permit: permit }
         })
-    }
-
-    async fn read_page_cache(&self, segment: &PlannedSegment, batch: Location, len: usize) -> Option<Extent> {
-        let file = self.file(batch.log, segment, Route::PageCache).await.ok()?;
-        // It usually costs no disk I/O, so it does not pause for group commits.
-        let _read_permit = self.read_permits.acquire().await;
-        let (extent, is_intact) = self.read_extent(&file, segment, batch.position, len).await.ok()?;
-        is_intact.then_some(extent)
     }
 
     /// Reads `len` bytes from the block that contains `position`, and verifies their CRCs. Also returns whether none
@@ -208,6 +164,7 @@ impl DiskReader {
             bytes: buf.freeze(),
             verified_end: position,
             next_batch_bytes: HEADER_LEN,
+            is_from_disk: true,
             is_live: Rc::clone(&segment.is_live),
         };
         let is_intact = verify(&mut extent, segment.written_bytes);

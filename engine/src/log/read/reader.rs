@@ -7,16 +7,15 @@
 
 use super::cursor::Cursor;
 use super::index_cache::IndexCache;
-use super::read_ahead::{ExtentLoad, ReadHistory};
+use super::read_ahead::ExtentLoad;
 use super::read_cache::{ExtentUse, Location, ReadCache};
 use super::suspects::SuspectSegments;
-use crate::io::OpenMode;
 use crate::log::config::LogId;
 use crate::log::damage::Damage;
 use crate::log::disk::descriptors::Descriptors;
 use crate::log::disk::file_ops::read_whole;
 use crate::log::disk::names;
-use crate::log::disk::open_file::{OpenFile, ReadFileCache, Route, read_mode};
+use crate::log::disk::open_file::{OpenFile, ReadFileCache, read_mode};
 use crate::log::disk::scheduler::DiskScheduler;
 use crate::log::event::ReadError;
 use crate::log::format::index::{ScanStart, SegmentIndex};
@@ -111,14 +110,6 @@ pub(crate) struct PlannedSegment {
     pub(crate) damage: Rc<RefCell<Vec<Damage>>>,
     /// A repair has determined the exact bounds of those ranges, so a read can skip them.
     pub(crate) has_exact_damage_bounds: bool,
-    pub(crate) read_history: Rc<ReadHistory>,
-}
-
-impl PlannedSegment {
-    /// Its final size, if it is sealed.
-    pub(crate) fn sealed_bytes(&self) -> Option<u64> {
-        self.scan_start.is_none().then_some(self.written_bytes)
-    }
 }
 
 /// The batches that a read has collected from one segment.
@@ -277,8 +268,11 @@ impl DiskReader {
 
             // The cache must learn how far the extent was consumed, even if it ends in an invalid batch.
             let first_batch = Location { log: plan.id, segment: cursor.segment.base, position: cursor.position };
+            let bytes_before = found.bytes;
             let result = found.take_extent(plan, cursor, &extent);
-            self.cache.borrow_mut().note_fetched(first_batch, cursor.position);
+            if found.bytes > bytes_before {
+                self.cache.borrow_mut().note_fetched(first_batch, cursor.position);
+            }
             result?;
         }
         Ok(())
@@ -345,7 +339,7 @@ impl DiskReader {
         };
         let extent = match cached {
             Some(extent) => extent,
-            None => self.load(cursor.segment, load, ExtentUse::Served).await?,
+            None => self.load(cursor.segment, load, ExtentUse::Retained).await?,
         };
 
         // A cached extent of an active segment may reach beyond this plan's limit.
@@ -358,22 +352,17 @@ impl DiskReader {
     }
 
     /// The segment's file, from the cache of open files if possible.
-    pub(crate) async fn file(
-        &self,
-        id: LogId,
-        segment: &PlannedSegment,
-        route: Route,
-    ) -> Result<Rc<OpenFile>, ReadError> {
+    pub(crate) async fn file(&self, id: LogId, segment: &PlannedSegment) -> Result<Rc<OpenFile>, ReadError> {
         if let Some(file) = &segment.renaming_file {
             return Ok(Rc::clone(file));
         }
-        if let Some(file) = self.files.borrow_mut().find(id, segment.base, route) {
+        if let Some(file) = self.files.borrow_mut().find(id, segment.base) {
             return Ok(file);
         }
-        match self.open(segment, route).await {
+        match self.open(segment).await {
             Ok(file) => {
                 if segment.is_live.get() {
-                    self.files.borrow_mut().put(id, segment.base, route, &file);
+                    self.files.borrow_mut().put(id, segment.base, &file);
                 }
                 Ok(file)
             }
@@ -384,8 +373,8 @@ impl DiskReader {
 
     /// Opens the segment's file. If it is missing although the segment is live, the log may just have moved to
     /// another log directory, so this retries until the segment is no longer live, or for a limited time.
-    async fn open(&self, segment: &PlannedSegment, route: Route) -> io::Result<Rc<OpenFile>> {
-        let mode = if route == Route::Direct { read_mode(&self.io) } else { OpenMode::Read };
+    async fn open(&self, segment: &PlannedSegment) -> io::Result<Rc<OpenFile>> {
+        let mode = read_mode(&self.io);
         let mut pause_ms = 1;
         loop {
             match self.with_descriptor(async || OpenFile::open(&self.io, &segment.path, mode).await).await {

@@ -8,10 +8,10 @@ use crate::log::write::writer::{SegmentWriter, WriterFile};
 use crate::mem;
 
 impl LogSet {
-    /// Expires the read cache. Once the idle check is due, releases the resources of the logs that have had no append
+    /// Shrinks the read cache. Once the idle check is due, releases the resources of the logs that have had no append
     /// for `idle_ms`.
     pub(super) fn release_idle_resources(&mut self) {
-        if self.reads.expire_cache(self.now) {
+        if self.reads.shrink_cache(self.now) {
             self.memory.schedule_idle_check(self.now.plus_millis(self.limits.idle_ms));
         }
         if !self.memory.take_idle_check(self.now) {
@@ -36,6 +36,9 @@ impl LogSet {
                 continue;
             }
 
+            if self.reads.wants_chunks_of(log, self.now) {
+                log.tail.chunks().for_each(|chunk| self.reads.retain_chunk(log, chunk));
+            }
             let freed_bytes = log.tail.evict_all();
             self.memory.record_evicted(freed_bytes);
             needs_next_check |= freed_bytes > 0;

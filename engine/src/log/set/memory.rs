@@ -1,7 +1,8 @@
 //! Bounds the memory in the tail caches of all logs.
 //!
 //! Unwritten batches cannot be evicted, so appends are refused as busy when there are too many. Written batches stay
-//! for consumers and followers that keep up, and are evicted oldest first.
+//! for consumers and followers that keep up, and are evicted oldest first. If their log has a lagging consumer, they
+//! then move to the read cache.
 
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
@@ -117,20 +118,25 @@ impl LogSet {
         self.memory.cached_bytes += chunk_bytes;
         self.memory.rate.update(self.now);
         self.memory.eviction_order.push_back(id);
+        self.reads.segments.extents.borrow_mut().note_produced(self.now);
         self.evict_over_budget();
         self.memory.schedule_idle_check(self.now.plus_millis(self.limits.idle_ms));
     }
 
     /// Evicts the oldest written chunks while the tail caches exceed their budget.
-    pub(super) fn evict_over_budget(&mut self) {
+    fn evict_over_budget(&mut self) {
         for _ in 0..self.memory.eviction_order.len().min(EVICTIONS_MAX) {
             if self.memory.cached_bytes <= self.tail_cache_budget() {
                 return;
             }
             let Some(id) = self.memory.eviction_order.pop_front() else { return };
             let Some(log) = self.logs.get_any_mut(id) else { continue };
+            let wanted = self.reads.wants_chunks_of(log, self.now).then(|| log.tail.chunks().next()).flatten();
             match evict_oldest_chunk(log) {
-                Some(bytes) => self.memory.record_evicted(bytes),
+                Some(bytes) => {
+                    self.memory.record_evicted(bytes);
+                    wanted.into_iter().for_each(|chunk| self.reads.retain_chunk(log, chunk));
+                }
                 // The chunk is not written yet, so it is tried again later.
                 None if !log.tail.is_empty() => self.memory.eviction_order.push_back(id),
                 None => {}
@@ -149,10 +155,8 @@ impl LogSet {
         let recent = usize::try_from(self.memory.rate.bytes_per_s.saturating_mul(TAIL_SECONDS)).unwrap_or(usize::MAX);
         let wanted = recent.clamp(TAIL_BYTES_BASE / self.devices.shards(), TAIL_BYTES_BASE);
 
-        // The read cache shares this budget. As it grows, the oldest chunks are evicted, and it reuses their buffers.
-        let without_read_cache = wanted.saturating_sub(self.reads.cache_bytes());
         // Unwritten chunks, which may be half empty, must not push out what consumers are about to fetch.
-        let base = without_read_cache.max(wanted / 2 + 2 * self.memory.unwritten_bytes as usize);
+        let base = wanted.max(wanted / 2 + 2 * self.memory.unwritten_bytes as usize);
         self.limits.tail_cache_bytes.min(base + self.logs.count() * TAIL_BYTES_PER_LOG)
     }
 }

@@ -146,7 +146,7 @@ impl LogSet {
             runtime: Runtime::new(background, Rc::clone(&is_closing), queues, tasks.job_sink()),
             jobs: Jobs::new(&io, &limits, devices),
             memory: memory::WriteMemory::default(),
-            reads: read::DiskReads::new(&io, &limits),
+            reads: read::DiskReads::new(&io, &limits, devices),
             creations: create::Creations::new(&io, devices.shards()),
             deletions: delete::Deletions::default(),
             shortages: failure::Shortages::new(devices.descriptors().requests()),

@@ -5,16 +5,20 @@
 
 use super::LogSet;
 use crate::log::config::{LogId, LogLimits};
+use crate::log::device::Devices;
 use crate::log::event::ReadError;
-use crate::log::limits::{OPEN_TIMEOUT_MS, READ_CACHE_BYTES_MAX, SHORTAGE_RETRY_MS};
-use crate::log::read::read_cache::ReadCache;
+use crate::log::limits::{OPEN_TIMEOUT_MS, READ_CACHE_IDLE_PERIODS, READ_CACHE_OWN_BYTES_MAX, SHORTAGE_RETRY_MS};
+use crate::log::read::growth::Growth;
+use crate::log::read::read_cache::{Extent, ExtentUse, Location, ReadCache};
 use crate::log::read::reader::{DiskReader, Read, ReadPlan, TimeHit};
 use crate::log::read::segment_caches::SegmentCaches;
 use crate::log::read::suspects::SuspectSegments;
+use crate::log::state::Log;
+use crate::log::write::tail_cache::ChunkView;
 use crate::mem::{Gauge, Slice};
 use crate::shard::{Io, Semaphore};
 use crate::time::Mono;
-use std::cell::RefCell;
+use records::batch::layout::HEADER_LEN;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -26,36 +30,59 @@ pub(super) struct DiskReads {
     ops: Semaphore,
     /// Bounds the reads that hold a descriptor.
     descriptors: Semaphore,
-    cache: Rc<RefCell<ReadCache>>,
-    /// The bytes that were read and are still referenced, including those in `cache`.
+    /// The bytes that were read and are still referenced, including those in the read cache.
     held: Gauge,
 }
 
 impl DiskReads {
-    pub(super) fn new(io: &Io, limits: &LogLimits) -> DiskReads {
-        let cache = ReadCache::new((limits.tail_cache_bytes / 4).min(READ_CACHE_BYTES_MAX), limits.idle_ms / 2);
+    pub(super) fn new(io: &Io, limits: &LogLimits, devices: &Devices) -> DiskReads {
+        let own_bytes = (limits.tail_cache_bytes / 4).min(READ_CACHE_OWN_BYTES_MAX);
+        let growth = Growth::new(Arc::clone(devices.cache_budget()));
+        let cache = ReadCache::new(io.clone(), own_bytes, growth, limits.idle_ms * READ_CACHE_IDLE_PERIODS);
         DiskReads {
-            segments: SegmentCaches::new(limits.read_files_max),
+            segments: SegmentCaches::new(limits.read_files_max, cache),
             suspects: SuspectSegments::default(),
             ops: Semaphore::new(io, limits.catch_up_ops),
             descriptors: Semaphore::new(io, limits.read_files_max.max(1)),
-            cache: Rc::new(RefCell::new(cache)),
             held: Gauge::default(),
         }
     }
 
-    pub(super) fn cache_bytes(&self) -> usize {
-        self.cache.borrow().held_bytes()
-    }
-
-    /// When the next entry of the read cache expires.
+    /// When to call [`DiskReads::shrink_cache`].
     pub(super) fn cache_deadline(&self) -> Option<Mono> {
-        self.cache.borrow().deadline()
+        self.segments.extents.borrow().deadline()
     }
 
-    /// Drops the read cache's expired entries, and returns whether there were any.
-    pub(super) fn expire_cache(&self, now: Mono) -> bool {
-        self.cache.borrow_mut().expire(now)
+    /// See [`ReadCache::shrink`].
+    pub(super) fn shrink_cache(&self, now: Mono) -> bool {
+        self.segments.extents.borrow_mut().shrink(now)
+    }
+
+    /// Whether the chunks that leave the log's tail cache should move to the read cache: a consumer has read behind the
+    /// tail cache since shortly before the last append, so it will ask for them.
+    pub(super) fn wants_chunks_of(&self, log: &Log, now: Mono) -> bool {
+        log.activity.last_used < log.activity.lagging_until && self.segments.extents.borrow().takes_tail_chunks(now)
+    }
+
+    /// Moves a written chunk of the log's tail cache to the read cache. Its batches were verified when they arrived.
+    pub(super) fn retain_chunk(&self, log: &Log, chunk: ChunkView) {
+        // A tail cache has no chunks of a file that was replaced, so a segment with this base offset has these bytes.
+        let Some(segment) = log.segment(chunk.segment).filter(|segment| segment.is_live.get()) else { return };
+        if chunk.batches.is_empty() {
+            return;
+        }
+        let extent = Extent {
+            at: chunk.position,
+            verified_end: chunk.position + chunk.batches.len() as u64,
+            bytes: chunk.batches,
+            next_batch_bytes: HEADER_LEN,
+            memory_bytes: chunk.memory_bytes,
+            is_from_disk: false,
+            is_live: Rc::clone(&segment.is_live),
+        };
+        let first_batch = Location { log: log.id, segment: chunk.segment, position: chunk.position };
+        self.segments.extents.borrow_mut().insert(first_batch, extent, ExtentUse::Retained);
+        marks::reached!("engine: a chunk of the tail cache moved to the read cache");
     }
 }
 
@@ -76,8 +103,9 @@ impl LogSet {
     /// there are none, or if the first batch exceeds the plan's size limit or offset limit. A segment that cannot be
     /// read now, as during its truncation, is an error and never an empty result.
     pub fn read_disk(&mut self, plan: ReadPlan) -> impl Future<Output = Result<Vec<Slice>, ReadError>> + 'static {
-        // The read cache and the tail caches share one budget.
-        self.evict_over_budget();
+        if let Some(log) = self.logs.get_any_mut(plan.id) {
+            log.activity.lagging_until = self.io.now().plus_millis(self.limits.idle_ms / 2);
+        }
         self.disk_reader(plan.id).read(plan)
     }
 
@@ -117,7 +145,12 @@ impl LogSet {
     /// The bytes that were read from disk and are still referenced on any thread, such as by unsent responses. The read
     /// cache has its own bound, and is not counted.
     pub fn read_held_bytes(&self) -> usize {
-        self.reads.held.bytes().saturating_sub(self.reads.cache_bytes())
+        self.reads.held.bytes().saturating_sub(self.reads.segments.extents.borrow().disk_bytes())
+    }
+
+    /// The memory in the read cache.
+    pub fn read_cache_bytes(&self) -> usize {
+        self.reads.segments.extents.borrow().held_bytes()
     }
 
     fn disk_reader(&self, id: LogId) -> DiskReader {
@@ -129,7 +162,7 @@ impl LogSet {
             descriptors: Arc::clone(self.devices.descriptors()),
             descriptor_deadline: self.io.now().plus_millis(OPEN_TIMEOUT_MS),
             scheduler: scheduler.unwrap_or_default(),
-            cache: Rc::clone(&self.reads.cache),
+            cache: Rc::clone(&self.reads.segments.extents),
             files: Rc::clone(&self.reads.segments.files),
             indexes: Rc::clone(&self.reads.segments.indexes),
             held: self.reads.held.clone(),

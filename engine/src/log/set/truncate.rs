@@ -259,8 +259,7 @@ impl LogSet {
 
         // The scan has verified the remaining batches, so any damage that was known is gone.
         let verified = Segment::new(&log.name.dir, Rc::new(remaining.index), segment.created);
-        let (read_history, renaming_file) = (Rc::clone(&segment.read_history), segment.renaming_file.take());
-        *segment = Segment { read_history, renaming_file, ..verified };
+        *segment = Segment { renaming_file: segment.renaming_file.take(), ..verified };
         log.writers.push_back(match remaining.has_file {
             true => SegmentWriter::new(base, BatchEnd { position, offset, header_crc }),
             false => SegmentWriter::without_file(base),

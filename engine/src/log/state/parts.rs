@@ -134,6 +134,8 @@ pub(crate) struct LogWriteBack {
 pub(crate) struct Activity {
     /// The time of the last append or lease.
     pub(crate) last_used: Mono,
+    /// Until then, the log counts as having a consumer that reads behind its tail cache.
+    pub(crate) lagging_until: Mono,
     pub(crate) rate: Rate,
     /// The size of the next chunk of the tail cache.
     pub(crate) chunk_bytes: usize,
@@ -146,6 +148,7 @@ impl Default for Activity {
     fn default() -> Activity {
         Activity {
             last_used: Mono::default(),
+            lagging_until: Mono::default(),
             rate: Rate::default(),
             chunk_bytes: CHUNK_MIN,
             linger: Linger::default(),

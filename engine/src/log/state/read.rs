@@ -109,7 +109,6 @@ impl Log {
             renaming_file: segment.renaming_file.clone(),
             damage: Rc::clone(&segment.damage),
             has_exact_damage_bounds: segment.has_exact_damage_bounds,
-            read_history: Rc::clone(&segment.read_history),
             scan_start: match &segment.index {
                 SegmentIndexState::Memory(index) => Some(start(index)),
                 SegmentIndexState::File => None,

@@ -5,7 +5,6 @@ use crate::log::disk::names;
 use crate::log::disk::open_file::OpenFile;
 use crate::log::format::index::SegmentIndex;
 use crate::log::kafka::index_files::KafkaIndexes;
-use crate::log::read::read_ahead::ReadHistory;
 use crate::time::Wall;
 use std::cell::{Cell, RefCell};
 use std::path::{Path, PathBuf};
@@ -38,7 +37,6 @@ pub(crate) struct Segment {
     pub(crate) damage: Rc<RefCell<Vec<Damage>>>,
     /// A repair has found the exact bounds of `damage`.
     pub(crate) has_exact_damage_bounds: bool,
-    pub(crate) read_history: Rc<ReadHistory>,
     /// The open file, while compaction or a repair is renaming it to `path`. Reads use it instead of the path.
     pub(crate) renaming_file: Option<Rc<OpenFile>>,
 }
@@ -70,7 +68,6 @@ impl Segment {
             is_sealed: false,
             damage: Rc::default(),
             has_exact_damage_bounds: false,
-            read_history: Rc::default(),
             renaming_file: None,
         }
     }

@@ -48,6 +48,17 @@ pub(crate) struct TailCache {
     lease_pause: u32,
 }
 
+/// The batches of one chunk, which stay valid after its eviction.
+pub(crate) struct ChunkView {
+    /// The base offset of their segment.
+    pub(crate) segment: i64,
+    /// The position of the first in the segment file.
+    pub(crate) position: u64,
+    pub(crate) batches: Slice,
+    /// The size of the chunk's buffer.
+    pub(crate) memory_bytes: usize,
+}
+
 /// The memory and copying cost of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
@@ -117,6 +128,16 @@ impl TailCache {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.chunks.is_empty()
+    }
+
+    /// Its chunks, oldest first.
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = ChunkView> {
+        self.chunks.iter().map(|chunk| ChunkView {
+            segment: chunk.segment,
+            position: chunk.start + chunk.carried_len as u64,
+            batches: chunk.tail.slice(chunk.carried_len..chunk.len),
+            memory_bytes: chunk.tail.capacity(),
+        })
     }
 
     /// The first cached offset.

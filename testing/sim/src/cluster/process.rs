@@ -56,6 +56,8 @@ pub struct Setup {
     pub log_limits: LogLimits,
     /// The thresholds of their write path.
     pub policy: FlushPolicy,
+    /// What the read caches may borrow, in bytes.
+    pub cache_bytes: usize,
     /// The number of log directories.
     pub folders: usize,
     /// The memory budget of a shard's connections, in bytes.
@@ -171,9 +173,11 @@ impl Process {
             runner.io.with_driver(|driver| driver.set_peers(wakers.clone()));
         }
         let (io, scan_settings) = (runners[0].io.clone(), settings.clone());
-        let (shards, policy) = (setup.shards, setup.policy);
+        let (shards, policy, cache_bytes) = (setup.shards, setup.policy, setup.cache_bytes);
         let scan = async move {
-            recover::scan(&io, &scan_settings).await.map(|it| internal::with_flush_policy(it, shards, policy))
+            let scanned = internal::with_flush_policy(recover::scan(&io, &scan_settings).await?, shards, policy);
+            internal::lend_to_caches(&scanned, cache_bytes);
+            Ok(scanned)
         };
         let scanned = runners[0].io.spawn_for_result(scan);
         Process {

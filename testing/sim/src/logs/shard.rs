@@ -47,7 +47,11 @@ impl Shard {
         let (dirs, logs) = opened.map_err(Violation::Boot)?;
         // Every fourth start writes the journal format of older releases.
         let journals_creations = dirs.iter().any(|dir| dir.incarnation % 4 != 3);
-        let set = LogSet::sharing(&Devices::new(1, policy), io.clone(), limits, 0, dirs);
+        // What the read cache may borrow varies from start to start too.
+        let devices = Devices::new(1, policy);
+        let cache_choice = dirs.first().map_or(0, |dir| dir.incarnation % 3) as usize;
+        devices.cache_budget().set_limit([0, 64 << 20, 128 << 10][cache_choice]);
+        let set = LogSet::sharing(&devices, io.clone(), limits, 0, dirs);
         set.allow_journaled_creation(journals_creations);
         Ok(Some((Shard { io, set: Some(set) }, logs.into_iter().map(Found::new).collect())))
     }

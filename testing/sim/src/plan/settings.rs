@@ -176,6 +176,7 @@ impl Plan {
             shards: 1,
             log_limits,
             policy: flush_policy(self.seed ^ id as u64),
+            cache_bytes: pick(&mut stream(self.seed ^ id as u64, "read cache"), &[0, 256 << 10, 64 << 20]),
             folders,
             network_bytes,
             quic,

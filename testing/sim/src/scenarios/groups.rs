@@ -58,7 +58,7 @@ pub(crate) fn coordinator_that_cannot_read_hands_over() -> Checked {
         // After a restart, and once its read cache has expired, the next in line has to read its records from disk.
         me.stop(&[next]).await?;
         rejoin(&me, next).await?;
-        me.sleep(10_000).await;
+        me.sleep(65_000).await;
         // Another error would count as damage, for which a replica steps down anyway.
         let machine = me.scene.node(next).machine.clone();
         (1..1_000).for_each(|nth| machine.faults(|faults| faults.fail_nth(OpKind::Read, nth, ENOMEM)));

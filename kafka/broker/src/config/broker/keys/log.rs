@@ -73,6 +73,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .used("Timestamp type, CreateTime or LogAppendTime, for topics without a message.timestamp.type."),
     boolean("log.preallocate", Some("false"), Any, Cluster)
         .used("Whether segments are preallocated, for topics without a preallocate."),
+    long("log.read.cache.max.bytes", Some("-1"), Min(-1), Fixed).used(
+        "Ringlog only: the most free memory that the node borrows to cache records for lagging consumers; -1 is a \
+         quarter of the memory.",
+    ),
     long("log.retention.bytes", Some("-1"), Any, Cluster)
         .used("Size of a partition above which its oldest segments are deleted, for topics without a retention.bytes."),
     long("log.retention.check.interval.ms", Some("300000"), Min(1), Fixed).used("Interval between retention checks."),

@@ -6,9 +6,9 @@
 //!
 //! A commit takes these steps:
 //!
-//! 1. EndTxn arrives as an [`operation`], which [`service`] passes to the [`coordinator`].
+//! 1. EndTxn arrives as an [`operation`], which [`service`] passes to the [`coordinator`] ([`requests`]).
 //! 2. [`decide`] validates it against the transactional id's [`state`], and returns the next state, `PrepareCommit`.
-//! 3. The coordinator appends that as a [`record`], and responds once it is durable. The transaction is now committed.
+//! 3. [`writes`] appends that as a [`record`], and responds once it is durable. The transaction is now committed.
 //! 4. [`markers`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
 //!    appends the marker in `partition/produce/txn_markers.rs`, and responds once the high watermark has passed it.
 //! 5. When every partition has responded, the coordinator appends `CompleteCommit`, and the next transaction may begin.
@@ -22,16 +22,20 @@
 
 pub(crate) mod coordinator;
 mod decide;
+mod entry;
 pub(crate) mod limits;
+mod load;
 mod markers;
 mod memory;
 pub(crate) mod operation;
 pub(crate) mod record;
 pub(crate) mod remote;
+mod requests;
 pub(crate) mod service;
 pub(crate) mod settings;
 pub(crate) mod state;
 mod timers;
+mod writes;
 
 #[doc(hidden)]
 pub use crate::compat::in_txn::*;

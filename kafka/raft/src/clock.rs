@@ -12,7 +12,7 @@ pub struct Now {
 #[derive(Debug)]
 pub(crate) struct Clock {
     pub(crate) now: Now,
-    /// The earliest unexpired deadline polled during this event. It is always in the future, so the host never spins.
+    /// The earliest unexpired deadline checked during this event. It is always in the future, so the host never spins.
     pub(crate) wake_ms: Option<u64>,
     random: u64,
 }
@@ -23,7 +23,7 @@ impl Clock {
     }
 
     /// Returns whether the deadline has expired. If it has not, the host will wake the state machine for it.
-    pub(crate) fn poll(&mut self, deadline_ms: u64) -> bool {
+    pub(crate) fn is_due(&mut self, deadline_ms: u64) -> bool {
         let due = deadline_ms <= self.now.mono_ms;
         if !due {
             self.wake_ms = Some(self.wake_ms.map_or(deadline_ms, |wake_ms| wake_ms.min(deadline_ms)));

@@ -1,6 +1,18 @@
 //! Released names that have been replaced. The crate uses none of them.
 
-use crate::{Now, OffsetAndEpoch, Quorum, Recovery};
+use protocol::ErrorCode;
+
+pub use crate::VoterChangeError as Refusal;
+use crate::{Now, OffsetAndEpoch, Quorum, Recovery, Request, Response};
+
+impl Request<'_> {
+    /// An alias of [`Self::error_response`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `error_response`")]
+    pub fn refusal(&self, error: ErrorCode) -> Response<'static> {
+        self.error_response(error)
+    }
+}
 
 impl Recovery {
     /// An alias of [`Self::with_log_end_before_loss`].

@@ -84,6 +84,10 @@ impl Timeouts {
 }
 
 impl Config {
+    pub(crate) fn bootstrap_requires_all_voters(&self) -> bool {
+        self.founds_unanimously
+    }
+
     pub(crate) fn check(&self) -> Result<(), StartError> {
         let Timeouts { election_ms, election_backoff_ms_max, fetch_ms, request_ms, retry_backoff_ms } = self.timeouts;
         let times = [election_ms, election_backoff_ms_max, fetch_ms, request_ms, retry_backoff_ms];

@@ -20,9 +20,9 @@ pub enum Failure {
     UnsupportedVersion,
 }
 
-/// What a request is for. At most one request per purpose is in flight. The numbers are node ids.
+/// What a request is for. At most one request per kind is in flight. The numbers are node ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Purpose {
+pub(crate) enum RequestKind {
     /// Fetch or FetchSnapshot.
     Fetch,
     Vote(i32),
@@ -43,38 +43,38 @@ struct Slot {
 
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
-    slots: BTreeMap<Purpose, Slot>,
+    slots: BTreeMap<RequestKind, Slot>,
     sent_count: u64,
 }
 
 impl InFlight {
-    pub(crate) fn is_free(&self, purpose: Purpose) -> bool {
-        !self.slots.contains_key(&purpose)
+    pub(crate) fn is_free(&self, kind: RequestKind) -> bool {
+        !self.slots.contains_key(&kind)
     }
 
-    /// Registers a request. It replaces an earlier one with the same purpose.
-    pub(crate) fn start(&mut self, purpose: Purpose, to: Address, deadline_ms: u64) -> RequestId {
+    /// Registers a request. It replaces an earlier one of the same kind.
+    pub(crate) fn start(&mut self, kind: RequestKind, to: Address, deadline_ms: u64) -> RequestId {
         self.sent_count += 1;
         let id = RequestId(self.sent_count);
-        self.slots.insert(purpose, Slot { request: Some((id, to)), deadline_ms });
+        self.slots.insert(kind, Slot { request: Some((id, to)), deadline_ms });
         id
     }
 
     /// Returns `None` for a request that has timed out or was discarded.
-    pub(crate) fn finish(&mut self, id: RequestId) -> Option<(Purpose, Address)> {
-        let (&purpose, _) =
+    pub(crate) fn finish(&mut self, id: RequestId) -> Option<(RequestKind, Address)> {
+        let (&kind, _) =
             self.slots.iter().find(|(_, slot)| slot.request.as_ref().is_some_and(|(sent, _)| *sent == id))?;
-        Some((purpose, self.slots.remove(&purpose)?.request?.1))
+        Some((kind, self.slots.remove(&kind)?.request?.1))
     }
 
-    pub(crate) fn back_off(&mut self, purpose: Purpose, deadline_ms: u64) {
-        self.slots.insert(purpose, Slot { request: None, deadline_ms });
+    pub(crate) fn back_off(&mut self, kind: RequestKind, deadline_ms: u64) {
+        self.slots.insert(kind, Slot { request: None, deadline_ms });
     }
 
-    /// Ends the expired backoffs, and returns the purposes of the requests that have timed out.
-    pub(crate) fn expire(&mut self, clock: &mut Clock) -> Vec<Purpose> {
-        let expired = self.slots.extract_if(.., |_, slot| clock.poll(slot.deadline_ms));
-        expired.filter_map(|(purpose, slot)| slot.request.map(|_| purpose)).collect()
+    /// Ends the expired backoffs, and returns the kinds of the requests that have timed out.
+    pub(crate) fn expire(&mut self, clock: &mut Clock) -> Vec<RequestKind> {
+        let expired = self.slots.extract_if(.., |_, slot| clock.is_due(slot.deadline_ms));
+        expired.filter_map(|(kind, slot)| slot.request.map(|_| kind)).collect()
     }
 
     pub(crate) fn deadline_ms(&self) -> Option<u64> {

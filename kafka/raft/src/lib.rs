@@ -24,6 +24,8 @@ mod timeout_extension;
 mod voters;
 
 pub use clock::Now;
+#[doc(hidden)]
+pub use compat::Refusal;
 pub use config::{Config, Timeouts};
 pub use disk::DiskOp;
 pub use effect::{Alarm, Effect, LeaderAndEpoch, ReplyTo};
@@ -31,7 +33,7 @@ pub use forced::{force_voters, is_forced, is_forced_state};
 pub use in_flight::{Failure, RequestId};
 pub use log::{LogError, OffsetAndEpoch};
 pub use message::{Reply, Request, Response, TOPIC, TOPIC_ID, VERSIONS};
-pub use quorum::{AppendError, Quorum, Refusal, State};
+pub use quorum::{AppendError, Quorum, State, VoterChangeError};
 pub use quorum_state::{QuorumState, QuorumStateError};
 pub use recovery::{Recovery, StartError};
 pub use snapshot::{Snapshot, SnapshotReader, bootstrap_snapshot, snapshot_footer};

@@ -118,7 +118,7 @@ impl Log {
     }
 
     /// The last batch boundary at or below `offset`, or `None` below the log start.
-    pub(crate) fn floor(&self, offset: i64) -> Option<OffsetAndEpoch> {
+    pub(crate) fn batch_boundary_at_or_below(&self, offset: i64) -> Option<OffsetAndEpoch> {
         self.ends[..self.ends.partition_point(|end| end.offset <= offset)].last().copied()
     }
 
@@ -134,7 +134,7 @@ impl Log {
         match self.snapshots.last() {
             Some((newest, _)) if theirs.offset == 0 || before_start => Comparison::Snapshot(*newest),
             // Raft's log matching: two logs that have the same epoch at an offset are identical up to that offset.
-            _ if self.floor(theirs.offset) == Some(theirs) => Comparison::Prefix,
+            _ if self.batch_boundary_at_or_below(theirs.offset) == Some(theirs) => Comparison::Prefix,
             _ => Comparison::Diverging(self.end_of_epoch(theirs.epoch).unwrap_or(start)),
         }
     }
@@ -184,7 +184,7 @@ impl Log {
     /// Registers a snapshot of this log if it is the newest, or updates the size of a registered one.
     pub(crate) fn add_snapshot(&mut self, id: OffsetAndEpoch, size_bytes: u64) {
         if id.offset > self.snapshots.last().map_or(0, |(newest, _)| newest.offset) {
-            assert_eq!(self.floor(id.offset), Some(id), "a snapshot ends where a batch ends");
+            assert_eq!(self.batch_boundary_at_or_below(id.offset), Some(id), "a snapshot ends where a batch ends");
             self.snapshots.push((id, size_bytes));
         } else if let Some(known) = self.snapshots.iter_mut().find(|(known, _)| *known == id) {
             known.1 = size_bytes;

@@ -43,7 +43,7 @@ macro_rules! messages {
             }
 
             /// A response that has only a top-level error.
-            pub fn refusal(&self, error: ErrorCode) -> Response<'static> {
+            pub fn error_response(&self, error: ErrorCode) -> Response<'static> {
                 match self {
                     $(Self::$key(_) => Response::$key($response { error_code: error.code(), ..Default::default() }),)*
                 }

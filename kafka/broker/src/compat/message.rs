@@ -89,7 +89,7 @@ impl<C: Chunk> Message<C> {
                 ShardMessage::GroupResult { reply_to: ticket.into(), result }
             }
             Message::TxnAsk { ticket, ask: TxnAsk(operation) } => {
-                ShardMessage::TxnQuery { reply_to: ticket.into(), query: operation }
+                ShardMessage::TxnOperation { reply_to: ticket.into(), operation }
             }
             Message::TxnTell { ticket, tell: TxnTell(result) } => {
                 ShardMessage::TxnResult { reply_to: ticket.into(), result }
@@ -131,7 +131,7 @@ impl<C: Chunk> From<ShardMessage<C>> for Message<C> {
             ShardMessage::GroupResult { reply_to: ticket, result } => {
                 Message::GroupTell { ticket: ticket.into(), tell: GroupTell(result) }
             }
-            ShardMessage::TxnQuery { reply_to: ticket, query: operation } => {
+            ShardMessage::TxnOperation { reply_to: ticket, operation } => {
                 Message::TxnAsk { ticket: ticket.into(), ask: TxnAsk(operation) }
             }
             ShardMessage::TxnResult { reply_to: ticket, result } => {

@@ -256,7 +256,7 @@ impl GroupCoordinator {
     #[expect(clippy::expect_used, reason = "an active group has a partition")]
     pub(super) fn new_group(&mut self, id: GroupId) -> Group {
         let partition = self.partition_of(&id).expect("checked to be active");
-        Group::new(id, self.next_incarnation(), partition, &self.cx.long_ids).charged_to(&self.cx.offset_memory)
+        Group::new(id, self.next_incarnation(), partition, &self.cx.oversized_names).charged_to(&self.cx.offset_memory)
     }
 
     /// Checks that there is memory for a member to create the group. The group outlives its members until the next

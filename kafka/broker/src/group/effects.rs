@@ -7,7 +7,7 @@ use super::commit::{CommitReply, Written};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
-use super::memory::{Charge, LongIdBudget, MemberMemory};
+use super::memory::{Charge, MemberMemory, OversizedNameBudget};
 use super::modern::{DeferredReply, GroupError};
 use super::offsets::TopicPartition;
 use super::records::GroupRecord;
@@ -157,7 +157,7 @@ pub(crate) struct GroupContext {
     /// The memory of groups and their offsets.
     pub(crate) offset_memory: Pool,
     /// The memory budget for oversized strings: group ids and protocol types.
-    pub(crate) long_ids: LongIdBudget,
+    pub(crate) oversized_names: OversizedNameBudget,
     /// The current metadata, for topics and group configurations.
     pub(crate) image: Arc<MetadataImage>,
     /// Incremented whenever topics change, so that a group can cheaply tell whether it must look at them again.
@@ -178,7 +178,7 @@ impl GroupContext {
                 settings.member_bytes_max / settings.shards / super::limits::SHARE_MEMORY_DIVISOR,
             ),
             offset_memory: Pool::new(settings.offset_bytes_max),
-            long_ids: LongIdBudget::for_limit(settings.member_bytes_max / settings.shards),
+            oversized_names: OversizedNameBudget::for_limit(settings.member_bytes_max / settings.shards),
             settings,
             now: Now::default(),
             timers: Timers::default(),
@@ -216,14 +216,14 @@ impl GroupContext {
         ErrorCode::GroupMaxSizeReached
     }
 
-    /// Checks that a member of a modern group may use `bytes` in place of its current charge, `instead`.
+    /// Checks that a member of a modern group may use `bytes` in place of its current charge, `current`.
     pub(crate) fn check_memory(
         &mut self,
         group: &GroupId,
         bytes: usize,
-        instead: Option<&Charge>,
+        current: Option<&Charge>,
     ) -> Result<(), GroupError> {
-        if self.memory.has_room_for(bytes, instead) { Ok(()) } else { Err(self.out_of_member_memory(group)) }
+        if self.memory.has_room_for(bytes, current) { Ok(()) } else { Err(self.out_of_member_memory(group)) }
     }
 
     /// The error for a member of a modern group that does not fit in memory.

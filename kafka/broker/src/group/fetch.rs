@@ -47,7 +47,7 @@ impl GroupCoordinator {
     /// too long for the remaining memory.
     pub(crate) fn check_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
         self.check_partition(self.partition_of(group))?;
-        let fits = self.cx.long_ids.has_room_for(group.as_str()) || self.groups.contains_key(group);
+        let fits = self.cx.oversized_names.has_room_for(group.as_str()) || self.groups.contains_key(group);
         if fits { Ok(()) } else { Err(ErrorCode::InvalidGroupId) }
     }
 

@@ -27,7 +27,7 @@ use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The protocol name of Kafka Streams. Its consumers close without leaving the group, and first wait for all responses.
-const STREAMS: &str = "stream";
+const STREAMS_PROTOCOL_NAME: &str = "stream";
 
 /// A heartbeat whose response is being held.
 #[derive(Clone, Debug)]
@@ -130,7 +130,7 @@ impl Group {
                 (&metadata.instance, classic.protocols.first().map(|p| p.name.clone()), classic.session_timeout_ms)
             }
         };
-        (instance.is_none() && protocol.as_deref() != Some(STREAMS)).then_some(session_ms)
+        (instance.is_none() && protocol.as_deref() != Some(STREAMS_PROTOCOL_NAME)).then_some(session_ms)
     }
 }
 
@@ -155,10 +155,9 @@ impl GroupCoordinator {
     pub(super) fn consumer_hold_ms(&mut self, request: &ConsumerHeartbeat) -> Option<u64> {
         let instance = request.instance.as_ref().map_or("", InstanceId::as_str);
         let ids = [request.group.as_str(), request.member.as_str(), instance, &*request.client_id];
-        // `Both` means that the client tolerates holds in the consumer protocol as well as in the classic one.
         let limit_ms = self
             .hold_limit_ms(request.heartbeat_hold, &ids)
-            .filter(|_| request.heartbeat_hold == HeartbeatHold::Both)?;
+            .filter(|_| request.heartbeat_hold == HeartbeatHold::ClassicAndConsumer)?;
         let session_ms = self.cx.group_config_u64(&request.group, "consumer.session.timeout.ms");
         let state = self.groups.get(&request.group)?.consumer()?;
         state.members.get(&request.member).filter(|member| member.state != MemberState::Unrevoked)?;

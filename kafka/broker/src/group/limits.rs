@@ -14,15 +14,15 @@ pub(crate) const MEMBER_ID_COPIES: usize = 4;
 /// Bytes in memory of one protocol of a classic member, besides its name and metadata.
 pub(crate) const PROTOCOL_OVERHEAD_BYTES: usize = 64;
 
-/// A group id, protocol type or transactional id of more bytes than this is long.
-pub(crate) const SHORT_ID_BYTES_MAX: usize = 512;
+/// A group id, protocol type or transactional id of more bytes than this is oversized.
+pub(crate) const REGULAR_NAME_BYTES_MAX: usize = 512;
 
-/// A coordinator's long ids may take its shard's share of its memory limit divided by this. Beyond it, new groups and
-/// producers need short ids.
-pub(crate) const LONG_IDS_DIVISOR: usize = 4;
+/// A coordinator's oversized names may take its shard's share of its memory limit divided by this. Beyond it, new
+/// groups and producers need names of regular size.
+pub(crate) const OVERSIZED_NAMES_DIVISOR: usize = 4;
 
-/// The absolute limit on the memory of a coordinator's long ids.
-pub(crate) const LONG_IDS_BYTES_MAX: usize = 32 << 20;
+/// The absolute limit on the memory of a coordinator's oversized names.
+pub(crate) const OVERSIZED_NAMES_BYTES_MAX: usize = 32 << 20;
 
 /// The total size of a held heartbeat's ids, whose copies are not charged. A heartbeat with more is not held.
 pub(crate) const HOLD_IDS_BYTES_MAX: usize = 1 << 10;

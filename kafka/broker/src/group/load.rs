@@ -56,8 +56,9 @@ impl GroupCoordinator {
 
     pub(super) fn replayed_group(&mut self, id: &GroupId, partition: i32) -> &mut Group {
         let incarnation = self.next_incarnation();
-        let new =
-            || Group::new(id.clone(), incarnation, partition, &self.cx.long_ids).charged_to(&self.cx.offset_memory);
+        let new = || {
+            Group::new(id.clone(), incarnation, partition, &self.cx.oversized_names).charged_to(&self.cx.offset_memory)
+        };
         self.groups.entry(id.clone()).or_insert_with(new)
     }
 

@@ -1,7 +1,9 @@
 //! The memory limit for the metadata of the members of all groups. Metadata stays in memory as long as its member does,
 //! and neither `group.max.size` nor the limit per member bounds the total.
 
-use super::limits::{LONG_IDS_BYTES_MAX, LONG_IDS_DIVISOR, MEMBER_OVERHEAD_BYTES, SHORT_ID_BYTES_MAX};
+use super::limits::{
+    MEMBER_OVERHEAD_BYTES, OVERSIZED_NAMES_BYTES_MAX, OVERSIZED_NAMES_DIVISOR, REGULAR_NAME_BYTES_MAX,
+};
 pub(crate) use crate::memory::Charge;
 use crate::memory::Pool;
 
@@ -24,8 +26,8 @@ impl MemberMemory {
 
     /// Whether a member may use `bytes` in place of its current charge, which is `None` for a new member. A member may
     /// always shrink, and the only member may exceed the limit.
-    pub(crate) fn has_room_for(&self, bytes: usize, instead: Option<&Charge>) -> bool {
-        let before = instead.map_or(0, Charge::bytes);
+    pub(crate) fn has_room_for(&self, bytes: usize, current: Option<&Charge>) -> bool {
+        let before = current.map_or(0, Charge::bytes);
         self.used() <= before || self.pool.has_room((bytes + MEMBER_OVERHEAD_BYTES).saturating_sub(before))
     }
 
@@ -39,27 +41,27 @@ impl MemberMemory {
 /// The memory budget for oversized strings that outlive their clients: group ids, protocol types or transactional ids.
 /// Short ones are not charged, so a client that uses the budget up locks out no ordinary one.
 #[derive(Debug)]
-pub(crate) struct LongIdBudget(MemberMemory);
+pub(crate) struct OversizedNameBudget(MemberMemory);
 
-impl Default for LongIdBudget {
+impl Default for OversizedNameBudget {
     fn default() -> Self {
-        LongIdBudget(MemberMemory::new(LONG_IDS_BYTES_MAX))
+        OversizedNameBudget(MemberMemory::new(OVERSIZED_NAMES_BYTES_MAX))
     }
 }
 
-impl LongIdBudget {
+impl OversizedNameBudget {
     /// The budget for a coordinator whose shard has `share_bytes` of a memory limit.
     pub(crate) fn for_limit(share_bytes: usize) -> Self {
-        LongIdBudget(MemberMemory::new((share_bytes / LONG_IDS_DIVISOR).min(LONG_IDS_BYTES_MAX)))
+        OversizedNameBudget(MemberMemory::new((share_bytes / OVERSIZED_NAMES_DIVISOR).min(OVERSIZED_NAMES_BYTES_MAX)))
     }
 
     pub(crate) fn has_room_for(&self, id: &str) -> bool {
-        id.len() <= SHORT_ID_BYTES_MAX || self.0.has_room_for(id.len(), None)
+        id.len() <= REGULAR_NAME_BYTES_MAX || self.0.has_room_for(id.len(), None)
     }
 
     /// An id that is loaded from the log is charged even beyond the budget.
     pub(crate) fn charge(&self, id: &str) -> Charge {
-        if id.len() <= SHORT_ID_BYTES_MAX { Charge::default() } else { self.0.charge(id.len()) }
+        if id.len() <= REGULAR_NAME_BYTES_MAX { Charge::default() } else { self.0.charge(id.len()) }
     }
 }
 

@@ -3,7 +3,7 @@
 //! with the latest record wins, regardless of the order of their markers.
 
 use super::ids::GroupId;
-use super::limits::{GROUP_BYTES, OFFSET_BYTES, OFFSET_METADATA_BYTES, OFFSET_TOPIC_BYTES, SHORT_ID_BYTES_MAX};
+use super::limits::{GROUP_BYTES, OFFSET_BYTES, OFFSET_METADATA_BYTES, OFFSET_TOPIC_BYTES, REGULAR_NAME_BYTES_MAX};
 use crate::memory::{Charge, Pool};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,7 +97,7 @@ impl Offsets {
     pub(crate) fn new(group: &GroupId) -> Self {
         // The tombstones of a group are encoded at once, and each repeats its id.
         let id_bytes = group.as_str().len();
-        let offset_bytes = OFFSET_BYTES + if id_bytes > SHORT_ID_BYTES_MAX { id_bytes } else { 0 };
+        let offset_bytes = OFFSET_BYTES + if id_bytes > REGULAR_NAME_BYTES_MAX { id_bytes } else { 0 };
         let mut charge = Charge::default();
         charge.resize(GROUP_BYTES + id_bytes);
         Offsets { topics: BTreeMap::new(), offset_bytes, charge }

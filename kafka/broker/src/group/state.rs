@@ -6,7 +6,7 @@ use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
 use super::effects::{Continuation, Pending};
 use super::ids::{GroupId, Incarnation, InstanceId, MemberId};
-use super::memory::{Charge, LongIdBudget, MemberMemory};
+use super::memory::{Charge, MemberMemory, OversizedNameBudget};
 use super::modern::ModernGroup;
 use super::offsets::Offsets;
 use crate::memory::Pool;
@@ -44,9 +44,14 @@ pub(crate) enum GroupKind {
 
 impl Group {
     /// A group without members and offsets.
-    pub(crate) fn new(id: GroupId, incarnation: Incarnation, partition: i32, long_ids: &LongIdBudget) -> Self {
+    pub(crate) fn new(
+        id: GroupId,
+        incarnation: Incarnation,
+        partition: i32,
+        oversized_names: &OversizedNameBudget,
+    ) -> Self {
         Self {
-            _id_charge: long_ids.charge(id.as_str()),
+            _id_charge: oversized_names.charge(id.as_str()),
             offsets: Offsets::new(&id),
             id,
             incarnation,

@@ -68,7 +68,9 @@ impl Membership {
                     ". This node has no metadata, so it votes only in a new cluster: start the other voters{hints}"
                 );
             }
-            if let Some((end, witness)) = self.replica.quorum.unreplicated_committed_end().zip(self.screen.witness) {
+            if let Some((end, witness)) =
+                self.replica.quorum.unreplicated_committed_end().zip(self.sender_checks.most_advanced_node)
+            {
                 hints = format!(
                     ". Node {witness} has committed metadata up to offset {} in epoch {}, which this node lacks, so it votes only \
                      for a node that has it. Start all voters. If they were restored or formatted again, see `ringlog cluster \
@@ -76,7 +78,7 @@ impl Membership {
                     end.offset, end.epoch
                 );
             }
-            let lost = self.lost.0;
+            let lost = self.lost_log.0;
             if self.replica.quorum.log_end() < lost {
                 tracing::warn!(
                     "This node's metadata log was damaged, and no active controller supplies it up to offset {} in epoch {}. An \
@@ -116,7 +118,7 @@ impl Membership {
         }
 
         // The controller registration is retried until it appears in the metadata.
-        if is_ready && !self.screen.is_rejected && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
+        if is_ready && !self.sender_checks.is_rejected && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
             self.register_ms = member.controller_registration(image, cluster).map(|call| {
                 cx.links.call(to, Channel::BrokerToController, call, MemberCall::ControllerRegistration, deadline_ms);
                 timer.after(PROPOSAL_RETRY_MS)

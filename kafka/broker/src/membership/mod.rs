@@ -4,13 +4,13 @@
 mod balancing;
 mod clock;
 mod heartbeats;
-mod offer;
 mod probes;
 mod quorum;
 mod recovery;
-mod screen;
+mod recovery_upload;
+mod sender_checks;
 
-pub(crate) use screen::Screened;
+pub(crate) use sender_checks::SenderVerdict;
 
 use crate::cluster::clock::ClockWatch;
 use crate::cluster::health::Watchdog;
@@ -46,7 +46,7 @@ pub(crate) enum MemberCall {
     Heartbeat,
     Probe(Peer),
     /// A chunk of this node's metadata, sent for a quorum recovery.
-    Offer,
+    RecoveryChunk,
 }
 
 /// An action for the shard.
@@ -58,7 +58,7 @@ pub(crate) enum MemberEvent {
     /// Replace the controller with the result of [`Membership::leader_changed`].
     Leader(LeaderAndEpoch),
     /// The node has handed over everything that it could, and may stop.
-    Left,
+    Stopped,
     /// A fatal error, with its reason.
     Failed(String),
 }
@@ -74,7 +74,7 @@ pub(crate) struct Membership {
     /// The system's monotonic and wall-clock time in this iteration of the event loop.
     system: Now,
     /// The end and `kraft.version` of a corrupt metadata log that is being fetched again. Otherwise both are zero.
-    lost: (OffsetAndEpoch, i16),
+    lost_log: (OffsetAndEpoch, i16),
     /// The requests to which the quorum has not responded yet, by their [`raft::ReplyTo`].
     pending_requests: FxHashMap<u64, (Origin, Header)>,
     request_count: u64,
@@ -100,8 +100,8 @@ pub(crate) struct Membership {
     warn_ms: u64,
     is_leaving_quorum: bool,
     recovering: recovery::Recovering,
-    offer: offer::Offer,
-    screen: screen::Screen,
+    recovery_upload: recovery_upload::RecoveryUpload,
+    sender_checks: sender_checks::SenderChecks,
 }
 
 impl Membership {
@@ -121,7 +121,7 @@ impl Membership {
             neighbours: Neighbours::default(),
             clock: ClockWatch::default(),
             system: now,
-            lost,
+            lost_log: lost,
             pending_requests: FxHashMap::default(),
             request_count: 0,
             epoch: LeaderEpoch(0),
@@ -136,8 +136,8 @@ impl Membership {
             warn_ms: now.mono_ms + CONTROLLER_WAIT_MS,
             is_leaving_quorum: false,
             recovering: recovery::Recovering::default(),
-            offer: offer::Offer::default(),
-            screen: screen::Screen::new(now.mono_ms),
+            recovery_upload: recovery_upload::RecoveryUpload::default(),
+            sender_checks: sender_checks::SenderChecks::new(now.mono_ms),
         })
     }
 
@@ -145,7 +145,7 @@ impl Membership {
     /// [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
     pub(crate) fn adopt_previous_run(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
         self.member.probe_files = ProbeFiles::new(probe_contents);
-        self.screen.stored_committed = committed;
+        self.sender_checks.stored_committed = committed;
     }
 
     pub(crate) fn quorum(&self) -> &Quorum {
@@ -200,7 +200,7 @@ impl Membership {
             MemberCall::Heartbeat => {
                 self.member.handle_heartbeat_response(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms)
             }
-            MemberCall::Offer => self.on_offer_response(now, outcome),
+            MemberCall::RecoveryChunk => self.on_recovery_chunk_response(now, outcome),
             MemberCall::Probe(peer) => {
                 let response = outcome.read(ApiVersionsResponse::decode).ok().map(|response| response.ringlog == 1);
                 self.neighbours.probed(peer, response, probes::timeout_ms(cluster), now.mono_ms);

@@ -5,13 +5,13 @@
 //! which creates the controller on the winner. Three safeguards that KRaft does not have also hook in here. An election
 //! in a healthy cluster can be read without them:
 //!
-//! - Sender checks (`screen.rs`) reject a node whose committed metadata conflicts with the receiver's log. They read
-//!   the `Provenance`, a tagged field that describes the sender of a request.
-//! - Duplicate detection (`screen.rs`, `controller/duplicates.rs`) rejects a second process with the same `node.id`.
-//! - Forced recovery (`recovery.rs`, `offer.rs`) rebuilds a quorum that has lost its majority from one surviving
-//!   controller, after `ringlog cluster recover`. A node with newer metadata uploads it to the survivor: the "offer".
+//! - Sender checks (`sender_checks.rs`) reject a node whose committed metadata conflicts with the receiver's log. They
+//!   read the `Provenance`, a tagged field that describes the sender of a request.
+//! - Duplicate detection (`sender_checks.rs`, `controller/duplicates.rs`) rejects a second process with one `node.id`.
+//! - Forced recovery (`recovery.rs`, `recovery_upload.rs`) rebuilds a quorum that has lost its majority from one
+//!   surviving controller, after `ringlog cluster recover`. A node with newer metadata uploads it to that controller.
 
-use super::screen::HISTORY_CONFLICT;
+use super::sender_checks::COMMITTED_METADATA_CONFLICT;
 use super::{Context, MemberCall, MemberEvent, Membership};
 use crate::Chunk;
 use crate::cluster::ClusterEffect;
@@ -27,6 +27,7 @@ use crate::request::Request;
 use crate::settings::ClusterSettings;
 use protocol::batch::iter_batches;
 use protocol::{ApiKey, ErrorCode, VersionRange};
+use raft::Alarm::Twin as DuplicateNodeId;
 use raft::{Alarm, LeaderAndEpoch, Quorum, ReplyTo};
 use std::sync::Arc;
 
@@ -50,7 +51,7 @@ impl Membership {
         let quorum = self.quorum();
         // If version 0 were reported while the log is fetched again, an empty node would consider itself a static
         // voter.
-        let (log_end_before_loss, lost_version) = self.lost;
+        let (log_end_before_loss, lost_version) = self.lost_log;
         let version = if quorum.log_end() < log_end_before_loss { lost_version } else { quorum.kraft_version() };
         version.max(cluster.voters_are_in_log.into())
     }
@@ -87,11 +88,11 @@ impl Membership {
             });
 
         // The quorum treats these errors as ordinary failures and retries, but Ringlog gives them a meaning.
-        // `HISTORY_CONFLICT` says that the peer lacks metadata that this node knows to be committed. Unlike ordinary
-        // log divergence, truncation must not resolve that. With a Fetch error, the survivor of a forced recovery may
-        // request this node's newer metadata, or report that it comes too late.
-        if response.as_ref().is_ok_and(|it| it.error() == HISTORY_CONFLICT) {
-            self.on_history_conflict(now);
+        // The first says that the peer lacks metadata that this node knows to be committed. Unlike ordinary log
+        // divergence, truncation must not resolve that. With a Fetch error, the surviving controller of a forced
+        // recovery may request this node's newer metadata, or report that it comes too late.
+        if response.as_ref().is_ok_and(|it| it.error() == COMMITTED_METADATA_CONFLICT) {
+            self.on_committed_metadata_conflict(now);
         } else if let Ok(fetched @ raft::Response::Fetch(_)) = &response
             && fetched.error() != ErrorCode::None
         {
@@ -165,7 +166,7 @@ impl Membership {
 
     /// Stages the controller's periodic work: fencing, preferred leader elections, and elections for partitions with an
     /// empty ISR, which compare the replicas' logs. Returns whether it was due.
-    pub(crate) fn review_brokers(
+    pub(crate) fn run_controller_tasks(
         &mut self,
         now: Now,
         controller: &mut Controller,
@@ -203,7 +204,7 @@ impl Membership {
         {
             self.rebalance_ms = timer.after(ms);
         }
-        self.record_refusals(&mut plan);
+        self.record_rejected_nodes(&mut plan);
         if should_upgrade_kraft_version(&self.replica.quorum, plan.image()) {
             // The upgrade is rejected until all voters have reported their directory ids.
             let _ = self.replica.quorum.upgrade_kraft_version(now.into());
@@ -242,7 +243,7 @@ impl Membership {
                     };
 
                     // Ringlog adds a tagged field that describes the sender: the identity of its log, its committed
-                    // offset and its incarnation ids. The receiver checks it in `screen`, and Kafka ignores it.
+                    // offset and its incarnation ids. The receiver checks it in `check_sender`; Kafka ignores it.
                     let provenance = self.provenance(cluster);
                     let call = Call {
                         key,
@@ -252,7 +253,7 @@ impl Membership {
                     let to = self.replica.route(&to, &cluster.controller_listener_name);
                     if key == ApiKey::Fetch {
                         // In a forced recovery, the response may request an upload of this node's metadata.
-                        self.offer.fetched_from = Some(to.clone());
+                        self.recovery_upload.fetched_from = Some(to.clone());
                     }
                     let deadline_ms = cx.now.mono_ms
                         + cluster.quorum_timeouts.request_ms
@@ -269,10 +270,10 @@ impl Membership {
                 raft::Effect::Committed(offset) => {
                     // The committed metadata lists the processes that were rejected for a duplicate node id. If this
                     // process is among them, it stops voting.
-                    self.apply_duplicates(cx.now, cluster);
+                    self.apply_rejected_duplicate_nodes(cx.now, cluster);
                     return Some(MemberEvent::Committed(Offset(offset)));
                 }
-                raft::Effect::LoadSnapshot(_) => self.apply_duplicates(cx.now, cluster),
+                raft::Effect::LoadSnapshot(_) => self.apply_rejected_duplicate_nodes(cx.now, cluster),
                 raft::Effect::Leader(leader) => return Some(MemberEvent::Leader(leader)),
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
                     "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
@@ -280,14 +281,14 @@ impl Membership {
                      other with an empty directory: it joins",
                     cx.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
-                // `Twin` means that the leader has this node's id. A broker registers with it anyway: the controller
-                // learns of the duplicate from that registration, and rejects it from then on.
-                raft::Effect::Alarm(Alarm::Twin(at)) if cluster.is_broker => {
+                // The leader has this node's id. A broker registers with it anyway: the controller learns of the
+                // duplicate from that registration, and rejects it from then on.
+                raft::Effect::Alarm(DuplicateNodeId(at)) if cluster.is_broker => {
                     let call = self.member.registration(self.replica.image(), cluster, self.replica.quorum.voters());
                     let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
                     cx.links.call(&at, Channel::Heartbeats, call, MemberCall::Duplicate(at.clone()), deadline_ms);
                 }
-                raft::Effect::Alarm(Alarm::Twin(at)) => {
+                raft::Effect::Alarm(DuplicateNodeId(at)) => {
                     return Some(MemberEvent::Failed(self.duplicate_id_message(&at)));
                 }
                 // This node advertises the leader's address, and would send its followers there once elected. Static
@@ -297,7 +298,7 @@ impl Membership {
                     return Some(MemberEvent::Failed(why));
                 }
                 raft::Effect::Alarm(alarm) => tracing::error!("controller quorum: {alarm}"),
-                raft::Effect::Stopped => return Some(MemberEvent::Left),
+                raft::Effect::Stopped => return Some(MemberEvent::Stopped),
             }
         }
     }
@@ -311,7 +312,7 @@ impl Membership {
     ) -> Option<Controller> {
         (self.epoch, self.uncommitted) = (LeaderEpoch(epoch), None);
         // Duplicate detection starts over: forget which process has been fetching under each node id.
-        self.screen.incumbents = Incumbents::default();
+        self.sender_checks.fetchers_by_node_id = Incumbents::default();
         cx.wake();
         let leader = leader_id?;
         let predecessor = self.last_leader.replace(leader);

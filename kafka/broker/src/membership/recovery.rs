@@ -1,10 +1,11 @@
-//! The controller's side of an unfinished [recovery](crate::metadata::recovery). The other nodes' side is in `offer`.
+//! The controller's side of an unfinished [recovery](crate::metadata::recovery). The other nodes' side is in
+//! `recovery_upload`.
 //!
 //! The survivor does not become a candidate until it has [the newest log](crate::cluster::newest_log). A node with a
 //! newer log that appears later is rejected, because the quorum's ordinary response would make it truncate that log.
 
 use super::Membership;
-use super::offer::{NEWER_METADATA_REJECTED, NEWER_METADATA_WANTED};
+use super::recovery_upload::{NEWER_METADATA_REJECTED, NEWER_METADATA_WANTED};
 use crate::Chunk;
 use crate::cluster::newest_log::{MetadataChunk, Received, Search};
 use crate::controller::plan::Plan;
@@ -32,7 +33,7 @@ pub(super) struct Recovering {
     /// The recovery record at the end of the log, and that end offset. A new leader serves fetches before it has
     /// applied the record, and uses this until then.
     logged: Option<(Recovery, i64)>,
-    /// Whether each node's latest fetch was rejected, since the last call of `record_refusals`.
+    /// Whether each node's latest fetch was rejected, since the last call of `record_rejected_nodes`.
     refusals: BTreeMap<i32, bool>,
     /// The nodes that the last warning asked the operator to start, and when the warning is repeated.
     warned: (Vec<i32>, u64),
@@ -63,16 +64,16 @@ impl Membership {
         }
     }
 
-    /// Intercepts the requests that a recovery keeps from the quorum, and returns the error code of their response.
-    pub(crate) fn intercept(
+    /// Serves the requests that a recovery keeps from the quorum, and returns the error code of their response.
+    pub(crate) fn serve_recovery_request(
         &mut self,
         now: Now,
         request: &Request<impl Chunk>,
         body: &raft::Request<'_>,
     ) -> Option<ErrorCode> {
         match body {
-            raft::Request::Fetch(fetch) => self.intercept_fetch(now, fetch),
-            // A FetchSnapshot without topics carries a chunk of another node's metadata (`offer`).
+            raft::Request::Fetch(fetch) => self.serve_recovery_fetch(now, fetch),
+            // A FetchSnapshot without topics carries a chunk of another node's metadata (`recovery_upload`).
             raft::Request::FetchSnapshot(fetch) if fetch.topics.is_empty() => {
                 let chunk = request.body(|body, _| MetadataChunk::decode(body)).ok()??;
                 Some(if self.receive_chunk(now, chunk) { ErrorCode::None } else { ErrorCode::NotLeaderOrFollower })
@@ -81,7 +82,7 @@ impl Membership {
         }
     }
 
-    fn intercept_fetch(&mut self, now: Now, fetch: &FetchRequest<'_>) -> Option<ErrorCode> {
+    fn serve_recovery_fetch(&mut self, now: Now, fetch: &FetchRequest<'_>) -> Option<ErrorCode> {
         let (image, node) = (self.replica.image(), fetch.replica_state.replica_id);
         let position = fetch.topics.first()?.partitions.first()?;
         let end = OffsetAndEpoch { epoch: position.last_fetched_epoch, offset: position.fetch_offset };
@@ -165,7 +166,7 @@ impl Membership {
     }
 
     /// Records the rejected nodes in the metadata, so that every broker can report them.
-    pub(super) fn record_refusals(&mut self, plan: &mut Plan) {
+    pub(super) fn record_rejected_nodes(&mut self, plan: &mut Plan) {
         let refusals = std::mem::take(&mut self.recovering.refusals);
         let Some(old) = plan.image().recovery() else { return };
         let mut new = old.clone();

@@ -82,9 +82,8 @@ impl<S: Storage> Broker<S> {
         CoordinatorType::Groups.shard(&self.image, group, self.shard_count).unwrap_or(self.shard)
     }
 
-    /// Records that the response to this heartbeat may be delayed, so that the connection's next request can end the
-    /// delay.
-    pub(crate) fn note_heartbeat(&mut self, request: &Request<S::Chunk>, group: &str) {
+    /// Records that the response to this heartbeat may be held, so that the connection's next request can end the hold.
+    pub(crate) fn track_holdable_heartbeat(&mut self, request: &Request<S::Chunk>, group: &str) {
         if request.client.heartbeat_hold == HeartbeatHold::None || request.origin.shard != self.shard {
             return;
         }

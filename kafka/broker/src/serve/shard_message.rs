@@ -24,9 +24,6 @@ use crate::txn::operation::{TxnOperation, TxnResult};
 use crate::{Broker, ShardId, Storage, api};
 use std::sync::Arc;
 
-/// The name under which [`ShardMessage`] was released with a transaction operation.
-type TxnQuery = TxnOperation;
-
 /// A message from one shard's broker to another's. The host delivers it to [`Broker::handle_message`].
 #[doc(hidden)]
 #[allow(private_interfaces, reason = "the host carries messages without looking into them")]
@@ -49,16 +46,16 @@ pub enum ShardMessage<C: Chunk> {
     ForwardedResponse { origin: Origin, parts: Vec<ReplyPart<C>> },
     /// Closes the connection of a request, in place of a response. The reason is logged.
     CloseConnection { origin: Origin, reason: String },
-    /// The group coordinator must respond now to the delayed heartbeat of one of the sender's connections.
+    /// The group coordinator must respond now to the held heartbeat of one of the sender's connections.
     EndHeartbeatWait { conn: ConnId, ending: HoldEndReason },
 
     /// A query for the receiver's group coordinator.
     GroupQuery { reply_to: ReplyTo, query: GroupQuery },
     /// The result of a `GroupQuery`.
     GroupResult { reply_to: ReplyTo, result: GroupResult },
-    /// An operation for the receiver's transaction coordinator. It may be a write, such as EndTxn.
-    TxnQuery { reply_to: ReplyTo, query: TxnQuery },
-    /// The result of the operation in a `TxnQuery`.
+    /// An operation for the receiver's transaction coordinator.
+    TxnOperation { reply_to: ReplyTo, operation: TxnOperation },
+    /// The result of a `TxnOperation`.
     TxnResult { reply_to: ReplyTo, result: TxnResult },
     /// Operations for the receiver's share coordinator, or their results.
     ShareState(StateMessage),
@@ -142,7 +139,7 @@ impl<S: Storage> Broker<S> {
                     group_responses::respond_to_queries(self, &pending, results);
                 }
             }
-            ShardMessage::TxnQuery { reply_to, query: operation } => {
+            ShardMessage::TxnOperation { reply_to, operation } => {
                 if let Err(code) = self.coordinators.transactions.submit(self.now, &self.image, reply_to, operation) {
                     self.send_txn_result(reply_to, Err(code));
                 }

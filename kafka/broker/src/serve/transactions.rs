@@ -102,8 +102,7 @@ impl<S: Storage> Broker<S> {
             let reply_to = ReplyTo { shard: self.shard, request_id, slot };
             match denials[slot as usize] {
                 Some(code) => self.send_txn_result(reply_to, Err(code)),
-                // Despite its name, `TxnQuery` carries every operation, including writes such as EndTxn.
-                None => self.send(to, ShardMessage::TxnQuery { reply_to, query: operation }),
+                None => self.send(to, ShardMessage::TxnOperation { reply_to, operation }),
             }
         }
     }

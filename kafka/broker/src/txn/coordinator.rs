@@ -9,7 +9,7 @@ use super::state::TxnId;
 use crate::Now;
 use crate::controller::producer_ids::Block;
 use crate::coordinator::Load;
-use crate::group::memory::LongIdBudget;
+use crate::group::memory::OversizedNameBudget;
 use crate::group::offsets::TopicPartition;
 use crate::memory::Pool;
 use crate::metadata::hash;
@@ -39,7 +39,8 @@ pub(crate) enum TxnOutput {
 #[derive(Clone, Debug)]
 pub(crate) struct Markers {
     pub(crate) id: TxnId,
-    /// Distinguishes these markers from those of the id's other transactions, and of earlier coordinator epochs.
+    /// A sequence number that distinguishes these markers from those of the id's other transactions, and of earlier
+    /// coordinator epochs.
     pub(crate) round: u64,
     /// The id's partition of `__transaction_state`. Its leader epoch is the coordinator epoch.
     pub(crate) state_partition: i32,
@@ -70,7 +71,7 @@ pub(crate) struct TxnCoordinator {
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
     /// The memory budget for oversized transactional id strings.
-    pub(super) long_ids: LongIdBudget,
+    pub(super) oversized_names: OversizedNameBudget,
     /// The shard's share of `transaction.state.bytes.max`.
     pub(crate) memory: Pool,
     /// Counts the partitions' part of `memory`.
@@ -186,7 +187,7 @@ mod tests {
         assert_eq!(init(&mut it, "short"), None);
 
         it.unload(0);
-        assert!(it.long_ids.has_room_for(&long(0)));
+        assert!(it.oversized_names.has_room_for(&long(0)));
     }
 
     #[test]
@@ -220,7 +221,7 @@ mod tests {
         let later = Now { mono_ms: DEFER_MS, ..now };
         it.handle_timers(later);
         assert_eq!(drain_outputs(&mut it, later), 1);
-        assert_eq!(it.entries[&id].durable.as_ref().map(|it| it.state), Some(State::CompleteCommit));
+        assert_eq!(it.entries[&id].replicated.as_ref().map(|it| it.state), Some(State::CompleteCommit));
         assert!(it.next_deadline() > Some(HOLD_MS), "the request that waited for a producer id has left a timer");
     }
 }

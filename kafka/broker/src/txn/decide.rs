@@ -181,7 +181,7 @@ fn end(
 /// Aborts an ongoing transaction, and fences its producer with an epoch bump. Returns `None` if that needs a new
 /// producer id and none is available.
 pub(super) fn fence(ongoing: &Transaction, context: &mut DecisionContext<'_>) -> Option<Transaction> {
-    assert_eq!(ongoing.state, State::Ongoing, "only an open transaction is aborted against its producer");
+    assert_eq!(ongoing.state, State::Ongoing, "only an open transaction is aborted by the coordinator");
     let bumps_epoch = !marks::planted!("coordinator: abort without raising the epoch");
     let version = if context.settings.feature_level >= EPOCH_BUMP_SINCE && bumps_epoch { EPOCH_BUMP_SINCE } else { 0 };
     prepare(ongoing, false, version, bumps_epoch, context)

@@ -4,7 +4,7 @@ use super::limits::{ID_BYTES, PARTITION_BYTES, PARTITION_COPY_BYTES};
 use super::markers::PendingMarkers;
 use super::operation::TxnResult;
 use super::state::Transaction;
-use crate::group::memory::{Charge, LongIdBudget};
+use crate::group::memory::{Charge, OversizedNameBudget};
 use crate::memory::Pool;
 use crate::partition::request::ReplyTo;
 use std::collections::VecDeque;
@@ -28,7 +28,7 @@ pub(super) struct Entry {
     /// Its partition of `__transaction_state`.
     pub(super) partition: i32,
     /// The state in its last durable record, which is below the high watermark. Markers are sent only for this state.
-    pub(super) durable: Option<Transaction>,
+    pub(super) replicated: Option<Transaction>,
     /// Oldest first. Only the last one may still be unsubmitted.
     pub(super) writes: VecDeque<Write>,
     /// When the ongoing transaction times out, in monotonic milliseconds.
@@ -45,15 +45,15 @@ impl Entry {
     pub(super) fn new(
         id: &str,
         partition: i32,
-        durable: Option<Transaction>,
+        replicated: Option<Transaction>,
         pools: [&Pool; 2],
-        long_ids: &LongIdBudget,
+        oversized_names: &OversizedNameBudget,
     ) -> Box<Self> {
-        let (writes, _id_charge) = (VecDeque::new(), long_ids.charge(id));
+        let (writes, _id_charge) = (VecDeque::new(), oversized_names.charge(id));
         let [charge, partition_charge] = pools.map(|pool| pool.charge(0));
         let mut entry = Box::new(Entry {
             partition,
-            durable,
+            replicated,
             writes,
             abort_ms: 0,
             pending_markers: None,
@@ -61,13 +61,13 @@ impl Entry {
             charge,
             partition_charge,
         });
-        entry.recharge(id);
+        entry.update_memory_charge(id);
         entry
     }
 
-    /// Updates the memory accounting. It must follow every change of `durable` or `writes`.
-    pub(super) fn recharge(&mut self, id: &str) {
-        let states = self.durable.iter().chain(self.writes.iter().filter_map(|write| write.state.as_ref()));
+    /// Updates the memory accounting. It must follow every change of `replicated` or `writes`.
+    pub(super) fn update_memory_charge(&mut self, id: &str) {
+        let states = self.replicated.iter().chain(self.writes.iter().filter_map(|write| write.state.as_ref()));
         let (largest, total) =
             states.map(|it| it.partitions.len()).fold((0, 0), |(largest, total), len| (len.max(largest), total + len));
         self.partition_charge.resize(largest * PARTITION_BYTES + (total - largest) * PARTITION_COPY_BYTES);
@@ -76,7 +76,7 @@ impl Entry {
 
     /// The state against which requests are evaluated. It may not be durable yet.
     pub(super) fn newest(&self) -> Option<&Transaction> {
-        self.writes.back().map_or(&self.durable, |write| &write.state).as_ref()
+        self.writes.back().map_or(&self.replicated, |write| &write.state).as_ref()
     }
 
     pub(super) fn is_writing(&self) -> bool {

@@ -30,9 +30,14 @@ impl TxnCoordinator {
                 let stored = stored?;
                 match record::decode(stored.key.unwrap_or_default(), stored.value)? {
                     Some((id, None)) => drop(self.entries.remove(&id)),
-                    Some((id, durable)) => {
-                        let entry =
-                            Entry::new(&id, partition, durable, [&self.memory, &self.partition_memory], &self.long_ids);
+                    Some((id, replicated)) => {
+                        let entry = Entry::new(
+                            &id,
+                            partition,
+                            replicated,
+                            [&self.memory, &self.partition_memory],
+                            &self.oversized_names,
+                        );
                         self.entries.insert(id, entry);
                     }
                     None => {}
@@ -51,7 +56,7 @@ impl TxnCoordinator {
         *load = Load::Done;
         let mut prepared = BTreeSet::new();
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.partition == partition) {
-            let Some(txn) = &entry.durable else { continue };
+            let Some(txn) = &entry.replicated else { continue };
 
             // The log has wall-clock times, but timers run on the monotonic clock.
             let elapsed_ms = now.wall_ms.saturating_sub(txn.started_ms).max(0);
@@ -83,6 +88,6 @@ impl TxnCoordinator {
 
         // A request that waits for producer ids may have no entry, so held requests are found by their ids.
         let orphans: Vec<TxnId> = self.held.keys().filter(|id| self.partition_for(id).is_err()).cloned().collect();
-        orphans.iter().for_each(|id| self.fail_held(id, ErrorCode::NotCoordinator));
+        orphans.iter().for_each(|id| self.fail_held_requests(id, ErrorCode::NotCoordinator));
     }
 }

@@ -25,15 +25,15 @@ pub(super) struct PendingMarkers {
 }
 
 impl TxnCoordinator {
-    /// Starts to send the id's markers, if its durable state is a prepared one. `sends` is false only for a planted
-    /// bug.
-    pub(super) fn start_markers(&mut self, id: &TxnId, sends: bool) {
+    /// Starts to send the id's markers, if its durable state is a prepared one. `should_send` is false only for a
+    /// bug that the simulator injects.
+    pub(super) fn start_markers(&mut self, id: &TxnId, should_send: bool) {
         let Some(entry) = self.entries.get_mut(id) else { return };
-        let Some(prepared) = entry.durable.as_ref().filter(|it| it.state.is_prepared()) else { return };
+        let Some(prepared) = entry.replicated.as_ref().filter(|it| it.state.is_prepared()) else { return };
 
         // A new round makes the results of earlier markers stale.
         self.last_token += 1;
-        let unsent: Vec<_> = prepared.partitions.iter().filter(|_| sends).cloned().collect();
+        let unsent: Vec<_> = prepared.partitions.iter().filter(|_| should_send).cloned().collect();
         let unacknowledged = unsent.iter().cloned().collect_set();
         entry.pending_markers = Some(Box::new(PendingMarkers {
             round: self.last_token,
@@ -50,14 +50,14 @@ impl TxnCoordinator {
     pub(super) fn send_markers_or_complete(&mut self, id: &TxnId) {
         // A record that follows the prepare record means that the transaction has already been completed in memory.
         let Some(entry) = self.entries.get_mut(id).filter(|entry| !entry.is_writing()) else { return };
-        let (Some(prepared), Some(progress)) = (&entry.durable, &mut entry.pending_markers) else { return };
+        let (Some(prepared), Some(progress)) = (&entry.replicated, &mut entry.pending_markers) else { return };
         assert!(prepared.state.is_prepared(), "markers are sent only for a durable decision, not {:?}", prepared.state);
         if progress.unacknowledged.is_empty() {
             // No response waits for this record: if it is lost, the next coordinator only sends the markers again. So
             // it is deferred, and the held requests proceed at once.
             let complete = prepared.completed(self.now.wall_ms);
-            self.write_later(id, Some(complete));
-            return self.serve_held(id);
+            self.write_deferred(id, Some(complete));
+            return self.retry_held_requests(id);
         }
         self.outputs.push_back(TxnOutput::WriteMarkers(Markers {
             id: id.clone(),

@@ -14,8 +14,8 @@ impl TxnCoordinator {
     /// (`rd_kafka_idemp_check_error`).
     pub(super) fn admit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
         let bytes = ID_BYTES + id.len() + self.memory.max() / PARTITION_MEMORY_DIVISOR;
-        // An oversized id string must also fit `long_ids`, the separate memory budget for such strings.
-        let is_short_enough = self.long_ids.has_room_for(id);
+        // An oversized id must also fit the separate memory budget for such names.
+        let is_short_enough = self.oversized_names.has_room_for(id);
         if (is_short_enough && self.memory.has_room(bytes)) || self.entries.contains_key(id) {
             return Ok(());
         }

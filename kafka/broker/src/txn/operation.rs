@@ -65,7 +65,7 @@ pub(crate) enum TxnOutcome {
 }
 
 impl TxnOutcome {
-    /// One partition's share of the result of a [`TxnRequest::Add`] or [`TxnRequest::Verify`].
+    /// One partition's part of the result of a [`TxnRequest::Add`] or [`TxnRequest::Verify`].
     pub(crate) fn of_partition(result: &TxnResult, topic: &str, partition: i32) -> Result<(), ErrorCode> {
         match result {
             Ok(TxnOutcome::Verified { missing })

@@ -34,15 +34,16 @@ impl TxnCoordinator {
                 Err(ErrorCode::InvalidRequest)
             }
             TxnOperation::Request(id, request) => {
-                return self.serve(&id, PendingTxnRequest { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
+                return self
+                    .handle_request(&id, PendingTxnRequest { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
             }
             TxnOperation::Describe(id) => self.partition_for(&id).and_then(|_| {
-                let txn = self.entries.get(&id).and_then(|entry| match (&entry.durable, &entry.pending_markers) {
+                let txn = self.entries.get(&id).and_then(|entry| match (&entry.replicated, &entry.pending_markers) {
                     // As in Kafka, a prepared transaction lists only the partitions that still need a marker.
                     (Some(prepared), Some(pending_markers)) => {
                         Some(Transaction { partitions: pending_markers.unacknowledged.clone(), ..*prepared })
                     }
-                    (durable, _) => durable.clone(),
+                    (replicated, _) => replicated.clone(),
                 });
                 txn.map(|txn| TxnOutcome::Transactions(vec![(id, txn)])).ok_or(ErrorCode::TransactionalIdNotFound)
             }),
@@ -55,19 +56,19 @@ impl TxnCoordinator {
         self.partitions.values().try_for_each(|load| load.check())?;
         let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect_set();
         let wanted = self.ids_where(|id, entry| {
-            let Some(it) = &entry.durable else { return false };
+            let Some(it) = &entry.replicated else { return false };
             filter.states.as_ref().is_none_or(|states| states.contains(&it.state))
                 && (producer_ids.is_empty() || producer_ids.contains(&it.producer_id))
                 && filter.duration_ms.is_none_or(|ms| self.now.wall_ms.saturating_sub(it.started_ms) > ms)
                 && filter.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
         });
-        let listed = wanted.into_iter().filter_map(|id| self.entries[&id].durable.clone().map(|it| (id, it)));
+        let listed = wanted.into_iter().filter_map(|id| self.entries[&id].replicated.clone().map(|it| (id, it)));
         Ok(TxnOutcome::Transactions(listed.collect()))
     }
 
     /// Evaluates a request against the id's newest state. The request then fails, is held, or gets its response once
     /// that state is durable.
-    fn serve(&mut self, id: &TxnId, pending: PendingTxnRequest) {
+    fn handle_request(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         if let Err(code) = self.partition_for(id).and_then(|_| self.admit(id, &pending.request)) {
             return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, Err(code)));
         }
@@ -164,13 +165,13 @@ impl TxnCoordinator {
     }
 
     /// Evaluates the id's held requests again, in order of arrival.
-    pub(super) fn serve_held(&mut self, id: &TxnId) {
+    pub(super) fn retry_held_requests(&mut self, id: &TxnId) {
         for pending in self.take_held(id) {
-            self.serve(id, pending);
+            self.handle_request(id, pending);
         }
     }
 
-    pub(super) fn fail_held(&mut self, id: &TxnId, code: ErrorCode) {
+    pub(super) fn fail_held_requests(&mut self, id: &TxnId, code: ErrorCode) {
         let held = self.take_held(id);
         self.outputs.extend(held.into_iter().map(|pending| TxnOutput::OperationResult(pending.reply_to, Err(code))));
     }
@@ -196,7 +197,7 @@ impl TxnCoordinator {
             return block;
         }
         (self.now, self.producer_ids) = (now, block?);
-        self.held.keys().cloned().collect::<Vec<_>>().iter().for_each(|id| self.serve_held(id));
+        self.held.keys().cloned().collect::<Vec<_>>().iter().for_each(|id| self.retry_held_requests(id));
         None
     }
 }

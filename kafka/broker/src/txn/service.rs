@@ -7,7 +7,7 @@ use super::operation::{TxnOperation, TxnRequest};
 use super::settings::TxnSettings;
 use crate::BrokerSettings;
 use crate::coordinator::Coordinator;
-use crate::group::memory::LongIdBudget;
+use crate::group::memory::OversizedNameBudget;
 use crate::group::offsets::TopicPartition;
 use crate::io::Now;
 use crate::memory::{MemoryLimit, Pool};
@@ -46,8 +46,7 @@ impl Transactions {
     pub(crate) fn new(settings: &BrokerSettings, shards: u16) -> Self {
         let mut coordinator = TxnCoordinator::new(TxnSettings::of(settings));
         coordinator.memory = Pool::new(MemoryLimit::Transactions.of_shard(&settings.statics, shards));
-        // Oversized transactional id strings have a memory budget of their own.
-        coordinator.long_ids = LongIdBudget::for_limit(coordinator.memory.max());
+        coordinator.oversized_names = OversizedNameBudget::for_limit(coordinator.memory.max());
         Transactions {
             coordinator,
             verifications: Vec::new(),
@@ -83,7 +82,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Takes this turn's verification requests, by transaction.
+    /// Takes the pending verification requests, grouped by transaction.
     pub(crate) fn take_verifications(&mut self, image: &MetadataImage) -> impl Iterator<Item = Verifications> + use<> {
         let mut by_transaction: BTreeMap<_, Verifications> = BTreeMap::new();
         for request in std::mem::take(&mut self.verifications) {

@@ -10,7 +10,7 @@ use crate::group::effects::append_error;
 use protocol::ErrorCode;
 
 impl TxnCoordinator {
-    /// Makes `state` the id's newest state, and has its record appended in this turn of the event loop.
+    /// Makes `state` the id's newest state, and queues its record for [`TxnCoordinator::poll`].
     pub(super) fn write(&mut self, id: &TxnId, state: Option<Transaction>) {
         self.stage(id, state, 0);
         self.unsubmitted.push_back(id.clone());
@@ -18,7 +18,7 @@ impl TxnCoordinator {
 
     /// Like [`TxnCoordinator::write`], but defers a record that no response waits for. The id's next record may replace
     /// it, which saves a flush.
-    pub(super) fn write_later(&mut self, id: &TxnId, state: Option<Transaction>) {
+    pub(super) fn write_deferred(&mut self, id: &TxnId, state: Option<Transaction>) {
         assert!(
             state.as_ref().is_some_and(|it| matches!(it.state, State::CompleteCommit | State::CompleteAbort)),
             "only a completion record is deferred"
@@ -30,10 +30,9 @@ impl TxnCoordinator {
 
     fn stage(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
         let Ok(partition) = self.partition_for(id) else { return };
-        let entry = self
-            .entries
-            .entry(id.clone())
-            .or_insert_with(|| Entry::new(id, partition, None, [&self.memory, &self.partition_memory], &self.long_ids));
+        let entry = self.entries.entry(id.clone()).or_insert_with(|| {
+            Entry::new(id, partition, None, [&self.memory, &self.partition_memory], &self.oversized_names)
+        });
         assert_transition(entry.newest(), state.as_ref());
 
         // The timeout runs from the transaction's first partition. Adding more does not extend it.
@@ -50,7 +49,7 @@ impl TxnCoordinator {
         }
         let previous = entry.writes.iter().nth_back(1);
         assert!(previous.is_none_or(|write| write.token.is_some()), "records are submitted in order");
-        entry.recharge(id);
+        entry.update_memory_charge(id);
     }
 
     /// False if [`Self::poll`] is sure to return `None`.
@@ -59,7 +58,8 @@ impl TxnCoordinator {
         !self.outputs.is_empty() || !self.unsubmitted.is_empty()
     }
 
-    /// Returns the next action. Records are submitted last, so that all of a turn's changes to an id share one.
+    /// Returns the next action. Records are submitted last, so that all changes to an id since the last call
+    /// share one.
     pub(crate) fn poll(&mut self) -> Option<TxnOutput> {
         while self.outputs.is_empty() {
             let id = self.unsubmitted.pop_front()?;
@@ -115,12 +115,12 @@ impl TxnCoordinator {
                 .map(|(reply_to, response)| TxnOutput::OperationResult(reply_to, result.and(response))),
         );
         if result.is_ok() {
-            (entry.durable, entry.pending_markers) = (state, None);
+            (entry.replicated, entry.pending_markers) = (state, None);
         }
-        entry.recharge(&id);
+        entry.update_memory_charge(&id);
         if entry.writes.is_empty() {
             entry.writes.shrink_to_fit();
-            if entry.durable.is_none() {
+            if entry.replicated.is_none() {
                 self.entries.remove(&id);
             }
         }
@@ -130,7 +130,7 @@ impl TxnCoordinator {
         match result {
             Ok(()) => self.start_markers(&id, true),
             Err(code) => {
-                self.fail_held(&id, code);
+                self.fail_held_requests(&id, code);
                 self.retry_later(&id);
             }
         }

@@ -15,7 +15,7 @@ use super::progress::majority_value;
 use super::role::Role;
 use super::{Origin, Quorum};
 use crate::clock::Now;
-use crate::in_flight::Purpose;
+use crate::in_flight::RequestKind;
 use crate::limits::WAIT_MS_MAX;
 use crate::message::{KRAFT_VERSION_FEATURE, Request, Response};
 use crate::voters::{Endpoints, ReplicaKey, Voter, VoterSet, VotersError};
@@ -23,32 +23,46 @@ use crate::voters::{Endpoints, ReplicaKey, Voter, VoterSet, VotersError};
 /// Why a voter change was rejected: Kafka's error code, and a message for the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{1}")]
-pub struct Refusal(pub ErrorCode, pub &'static str);
+pub struct VoterChangeError(pub ErrorCode, pub &'static str);
 
-pub(super) const NOT_LEADER: Refusal = Refusal(ErrorCode::NotLeaderOrFollower, "this node does not lead the quorum");
-const NO_COMMIT_YET: Refusal = Refusal(ErrorCode::RequestTimedOut, "the leader has committed nothing in its epoch yet");
-const BUSY: Refusal = Refusal(ErrorCode::RequestTimedOut, "another voter change is in progress");
-const UNREACHABLE: Refusal =
-    Refusal(ErrorCode::RequestTimedOut, "the voter does not respond at its advertised address");
-const BEHIND: Refusal = Refusal(ErrorCode::RequestTimedOut, "no replica with this id and directory has caught up");
-const UNCOMMITTED: Refusal = Refusal(ErrorCode::RequestTimedOut, "the change is in the log, and not committed yet");
-const TWO_NODES: Refusal =
-    Refusal(ErrorCode::RequestTimedOut, "two nodes with this id are running; stop the one that is not to vote");
-const NO_RECORDS: Refusal =
-    Refusal(ErrorCode::RequestTimedOut, "too few of the other voters have replicated the log; start them first");
-const STATIC: Refusal = Refusal(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
-const NO_KEY: Refusal = Refusal(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
-const NO_LISTENER: Refusal = Refusal(ErrorCode::InvalidRequest, "the voter has no valid listener of the leader's name");
-const UNSUPPORTED_KRAFT_VERSION: Refusal =
-    Refusal(ErrorCode::InvalidRequest, "the voter does not have the quorum's kraft.version");
-const TOO_MANY: Refusal = Refusal(ErrorCode::InvalidRequest, "the quorum has the maximum number of voters");
-const DUPLICATE: Refusal = Refusal(ErrorCode::DuplicateVoter, "a voter has this id or this directory id already");
-const ADDRESS_TAKEN: Refusal = Refusal(ErrorCode::InvalidRequest, "another voter advertises this address");
-const NOT_FOUND: Refusal = Refusal(ErrorCode::VoterNotFound, "no voter has this id and directory id");
-const LAST: Refusal = Refusal(ErrorCode::VoterNotFound, "the last voter cannot be removed");
-const NO_MAJORITY: Refusal =
-    Refusal(ErrorCode::InvalidRequest, "too few of the other voters are running and caught up");
-const NOT_ALL_READY: Refusal = Refusal(ErrorCode::InvalidUpdateVersion, "not every voter has reported kraft.version 1");
+pub(super) const NOT_LEADER: VoterChangeError =
+    VoterChangeError(ErrorCode::NotLeaderOrFollower, "this node does not lead the quorum");
+const NO_COMMIT_YET: VoterChangeError =
+    VoterChangeError(ErrorCode::RequestTimedOut, "the leader has committed nothing in its epoch yet");
+const BUSY: VoterChangeError = VoterChangeError(ErrorCode::RequestTimedOut, "another voter change is in progress");
+const UNREACHABLE: VoterChangeError =
+    VoterChangeError(ErrorCode::RequestTimedOut, "the voter does not respond at its advertised address");
+const BEHIND: VoterChangeError =
+    VoterChangeError(ErrorCode::RequestTimedOut, "no replica with this id and directory has caught up");
+const UNCOMMITTED: VoterChangeError =
+    VoterChangeError(ErrorCode::RequestTimedOut, "the change is in the log, and not committed yet");
+const TWO_NODES: VoterChangeError = VoterChangeError(
+    ErrorCode::RequestTimedOut,
+    "two nodes with this id are running; stop the one that is not to vote",
+);
+const NO_RECORDS: VoterChangeError = VoterChangeError(
+    ErrorCode::RequestTimedOut,
+    "too few of the other voters have replicated the log; start them first",
+);
+const STATIC: VoterChangeError =
+    VoterChangeError(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
+const NO_KEY: VoterChangeError = VoterChangeError(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
+const NO_LISTENER: VoterChangeError =
+    VoterChangeError(ErrorCode::InvalidRequest, "the voter has no valid listener of the leader's name");
+const UNSUPPORTED_KRAFT_VERSION: VoterChangeError =
+    VoterChangeError(ErrorCode::InvalidRequest, "the voter does not have the quorum's kraft.version");
+const TOO_MANY: VoterChangeError =
+    VoterChangeError(ErrorCode::InvalidRequest, "the quorum has the maximum number of voters");
+const DUPLICATE: VoterChangeError =
+    VoterChangeError(ErrorCode::DuplicateVoter, "a voter has this id or this directory id already");
+const ADDRESS_TAKEN: VoterChangeError =
+    VoterChangeError(ErrorCode::InvalidRequest, "another voter advertises this address");
+const NOT_FOUND: VoterChangeError = VoterChangeError(ErrorCode::VoterNotFound, "no voter has this id and directory id");
+const LAST: VoterChangeError = VoterChangeError(ErrorCode::VoterNotFound, "the last voter cannot be removed");
+const NO_MAJORITY: VoterChangeError =
+    VoterChangeError(ErrorCode::InvalidRequest, "too few of the other voters are running and caught up");
+const NOT_ALL_READY: VoterChangeError =
+    VoterChangeError(ErrorCode::InvalidUpdateVersion, "not every voter has reported kraft.version 1");
 
 /// A new voter must have been caught up within this time, as in Kafka.
 const CAUGHT_UP_WITHIN_MS: u64 = 3_600_000;
@@ -87,7 +101,7 @@ enum Step {
 impl Quorum {
     /// Upgrades `kraft.version` to 1, which writes the static voters to the log with the directory ids that they have
     /// reported. Returns the offset that must be committed for the upgrade to be complete.
-    pub fn upgrade_kraft_version(&mut self, now: Now) -> Result<i64, Refusal> {
+    pub fn upgrade_kraft_version(&mut self, now: Now) -> Result<i64, VoterChangeError> {
         self.event(now, |quorum| {
             let reported = &quorum.ready_leader()?.reported_voters;
             if quorum.kraft_version() == 0 {
@@ -112,7 +126,7 @@ impl Quorum {
     /// Removes a voter on the leader's own initiative, but only while a majority of the others is caught up.
     ///
     /// Call it until it returns true, which means that a voter set without `id` is committed.
-    pub fn retire_voter(&mut self, now: Now, id: i32) -> Result<bool, Refusal> {
+    pub fn retire_voter(&mut self, now: Now, id: i32) -> Result<bool, VoterChangeError> {
         self.event(now, |quorum| {
             let Ok(leader) = quorum.ready_leader() else { return Ok(false) };
             let Some(key) = quorum.voters().by_id(id).map(|voter| voter.key) else { return Ok(true) };
@@ -160,7 +174,7 @@ impl Quorum {
         if let Some(Change { requester, step }) = leader.change.take() {
             let step = match step {
                 Step::Commit if self.high_watermark >= self.log.membership().since_offset => Ok(Step::Nothing),
-                _ if !self.clock.poll(requester.deadline_ms) => Ok(step),
+                _ if !self.clock.is_due(requester.deadline_ms) => Ok(step),
                 Step::Commit => Err(UNCOMMITTED),
                 _ => Err(UNREACHABLE),
             };
@@ -175,9 +189,9 @@ impl Quorum {
         }
     }
 
-    pub(super) fn respond_to_voter_change(&mut self, requester: &Requester, result: Result<(), Refusal>) {
+    pub(super) fn respond_to_voter_change(&mut self, requester: &Requester, result: Result<(), VoterChangeError>) {
         let (error_code, error_message) =
-            result.err().map_or((0, None), |Refusal(error, why)| (error.code(), Some(why.into())));
+            result.err().map_or((0, None), |VoterChangeError(error, why)| (error.code(), Some(why.into())));
         let response = match requester.kind {
             Kind::Add { .. } => {
                 Response::AddRaftVoter(AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message })
@@ -200,7 +214,7 @@ impl Quorum {
         self.reply(requester.origin.reply_to, response);
     }
 
-    fn await_step(&mut self, requester: Requester, step: Result<Step, Refusal>) {
+    fn await_step(&mut self, requester: Requester, step: Result<Step, VoterChangeError>) {
         match (step, &mut self.role) {
             (Ok(step @ (Step::Probe(_) | Step::Commit)), Role::Leader(leader)) => {
                 assert!(leader.change.is_none(), "voters change one at a time");
@@ -223,7 +237,7 @@ impl Quorum {
             && leader.replicas.observers(now, self.voters()).any(|other| other.id == voter.id && is_running(other))
     }
 
-    fn add_voter(&mut self, request: &AddRaftVoterRequest<'_>) -> Result<Step, Refusal> {
+    fn add_voter(&mut self, request: &AddRaftVoterRequest<'_>) -> Result<Step, VoterChangeError> {
         self.check_may_change()?;
         let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
         let endpoints = Endpoints::new(request.listeners.iter().map(|at| (&*at.name, &*at.host, at.port)));
@@ -235,7 +249,7 @@ impl Quorum {
         self.probe(Voter { key, endpoints, kraft_versions: 0..=0 })
     }
 
-    fn remove_voter(&mut self, key: ReplicaKey) -> Result<Step, Refusal> {
+    fn remove_voter(&mut self, key: ReplicaKey) -> Result<Step, VoterChangeError> {
         self.check_may_change()?;
         if !key.is_complete() {
             return Err(NO_KEY);
@@ -259,8 +273,8 @@ impl Quorum {
         Ok(Step::Commit)
     }
 
-    fn update_voter(&mut self, request: &UpdateRaftVoterRequest<'_>) -> Result<Step, Refusal> {
-        self.check_is_leader(request.current_leader_epoch).map_err(|error| Refusal(error, error.message()))?;
+    fn update_voter(&mut self, request: &UpdateRaftVoterRequest<'_>) -> Result<Step, VoterChangeError> {
+        self.check_is_leader(request.current_leader_epoch).map_err(|error| VoterChangeError(error, error.message()))?;
         self.ready_leader()?;
         let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
         let endpoints = Endpoints::new(request.listeners.iter().map(|at| (&*at.name, &*at.host, at.port)));
@@ -279,7 +293,7 @@ impl Quorum {
     }
 
     /// Sends ApiVersions to the voter's new address, so that an unreachable endpoint never enters the voter set.
-    fn probe(&mut self, voter: Voter) -> Result<Step, Refusal> {
+    fn probe(&mut self, voter: Voter) -> Result<Step, VoterChangeError> {
         let to = voter.endpoints.address(&self.config.listener).ok_or(NO_LISTENER)?.clone();
         // Another voter at that address would respond instead. But a dead voter's address can be reused, and two
         // followers may swap theirs.
@@ -292,12 +306,17 @@ impl Quorum {
             client_software_name: "ringlog".into(),
             client_software_version: protocol::build::VERSION.into(),
         };
-        self.send(Purpose::Probe, to, Request::ApiVersions(request));
+        self.send(RequestKind::Probe, to, Request::ApiVersions(request));
         Ok(Step::Probe(voter))
     }
 
     /// Appends the voter set with the entry of a voter that has responded to the probe.
-    fn admit(&mut self, kind: Kind, mut voter: Voter, versions: &ApiVersionsResponse<'_>) -> Result<Step, Refusal> {
+    fn admit(
+        &mut self,
+        kind: Kind,
+        mut voter: Voter,
+        versions: &ApiVersionsResponse<'_>,
+    ) -> Result<Step, VoterChangeError> {
         if let Kind::Add { .. } = kind {
             let feature = versions.supported_features.iter().find(|feature| feature.name == KRAFT_VERSION_FEATURE);
             voter.kraft_versions =
@@ -315,7 +334,7 @@ impl Quorum {
 
     /// Returns the leader state if no voter change can be in progress. Before the leader's first commit, an earlier
     /// leader's change could still be uncommitted.
-    fn ready_leader(&self) -> Result<&Leader, Refusal> {
+    fn ready_leader(&self) -> Result<&Leader, VoterChangeError> {
         let Role::Leader(leader) = &self.role else { return Err(NOT_LEADER) };
         let high_watermark = leader.high_watermark.filter(|_| !self.disk.is_saving_state()).ok_or(NO_COMMIT_YET)?;
         if leader.change.is_some() || high_watermark < self.log.membership().since_offset {
@@ -333,19 +352,23 @@ impl Quorum {
             || leader.replicas.progress(voter).caught_up.is_some_and(|then| then.mono_ms >= since_ms)
     }
 
-    fn check_may_change(&self) -> Result<(), Refusal> {
+    fn check_may_change(&self) -> Result<(), VoterChangeError> {
         self.ready_leader()?;
         if self.kraft_version() == 0 { Err(STATIC) } else { Ok(()) }
     }
 
-    fn check_entry(&self, key: ReplicaKey, endpoints: Result<Endpoints, VotersError>) -> Result<Endpoints, Refusal> {
+    fn check_entry(
+        &self,
+        key: ReplicaKey,
+        endpoints: Result<Endpoints, VotersError>,
+    ) -> Result<Endpoints, VoterChangeError> {
         if !key.is_complete() {
             return Err(NO_KEY);
         }
         endpoints.ok().filter(|endpoints| endpoints.address(&self.config.listener).is_some()).ok_or(NO_LISTENER)
     }
 
-    fn check_kraft_version(&self, voter: &Voter) -> Result<(), Refusal> {
+    fn check_kraft_version(&self, voter: &Voter) -> Result<(), VoterChangeError> {
         let supported = &voter.kraft_versions;
         if *supported.start() >= 0 && supported.contains(&self.kraft_version()) {
             Ok(())

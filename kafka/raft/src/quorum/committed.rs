@@ -12,12 +12,12 @@ use crate::log::{Comparison, OffsetAndEpoch};
 impl Quorum {
     /// The end of the last batch in this log that is known to be committed.
     pub fn committed_end(&self) -> OffsetAndEpoch {
-        self.log.floor(self.high_watermark).unwrap_or_default()
+        self.log.batch_boundary_at_or_below(self.high_watermark).unwrap_or_default()
     }
 
     /// Whether a batch of this log, or the snapshot at its start, ends at `end`.
     pub fn has_batch_end(&self, end: OffsetAndEpoch) -> bool {
-        self.log.floor(end.offset) == Some(end)
+        self.log.batch_boundary_at_or_below(end.offset) == Some(end)
     }
 
     /// Reports that another node knows the log to be committed up to `end`.

@@ -12,7 +12,7 @@ use protocol::messages::{VoteRequest, VoteResponse};
 
 use super::role::Role;
 use super::{Origin, Quorum, State};
-use crate::in_flight::Purpose;
+use crate::in_flight::RequestKind;
 use crate::log::OffsetAndEpoch;
 use crate::message::{Request, Response, TOPIC, metadata_partition};
 use crate::quorum_state::QuorumState;
@@ -88,9 +88,9 @@ impl Quorum {
             .voters()
             .has_majority(|voter| election.is_granted_by(voter) || marks::planted!("quorum: lead without votes"));
 
-        // Voters that have lost their disks and formatted new ones must not bootstrap a second quorum. With
-        // `founds_unanimously`, the bootstrap election, in which the log is empty, therefore needs every voter's vote.
-        let needs_unanimity = self.config.founds_unanimously && self.log.end().offset == 0;
+        // Voters that have lost their disks and formatted new ones must not bootstrap a second quorum. The
+        // bootstrap election, in which the log is empty, can therefore require every voter's vote.
+        let needs_unanimity = self.config.bootstrap_requires_all_voters() && self.log.end().offset == 0;
         let is_won =
             is_won && (!needs_unanimity || self.voters().iter().all(|voter| election.is_granted_by(voter.key)));
 
@@ -101,7 +101,7 @@ impl Quorum {
         let is_rejected = self.state() == State::Prospective
             && election.votes.iter().any(|(id, vote)| *vote == Vote::Rejected && *id != self.config.local.id);
         let is_expired =
-            self.clock.poll(election.deadline_ms + if is_rejected { 0 } else { self.timeout_extension_ms() });
+            self.clock.is_due(election.deadline_ms + if is_rejected { 0 } else { self.timeout_extension_ms() });
         match self.state() {
             State::Prospective if is_won => self.become_candidate(),
             // The epoch has not changed, so its leader, if there is one, may still be alive.
@@ -113,7 +113,7 @@ impl Quorum {
                 let mut outstanding = self.voters().keys_without(self.config.local.id);
                 outstanding.retain(|voter| !election.votes.contains_key(&voter.id));
                 for voter in outstanding {
-                    self.send_to_voter(Purpose::Vote(voter.id), voter.id, |quorum| quorum.vote_request(voter));
+                    self.send_to_voter(RequestKind::Vote(voter.id), voter.id, |quorum| quorum.vote_request(voter));
                 }
             }
         }

@@ -9,7 +9,7 @@ use protocol::messages::end_quorum_epoch::{self as end, EndQuorumEpochRequest, E
 use super::responses::CurrentLeader;
 use super::role::Role;
 use super::{Origin, Quorum, State};
-use crate::in_flight::Purpose;
+use crate::in_flight::RequestKind;
 use crate::message::{Request, Response, TOPIC, metadata_partition};
 use crate::voters::{Endpoints, ReplicaKey};
 
@@ -41,12 +41,15 @@ impl Quorum {
         let Role::Resigned(resigned) = &self.role else { return };
 
         // No successor has appeared. This replica can take part in an election again only in a later epoch.
-        if self.clock.poll(resigned.deadline_ms + self.timeout_extension_ms()) && self.election_state.epoch < i32::MAX {
+        if self.clock.is_due(resigned.deadline_ms + self.timeout_extension_ms()) && self.election_state.epoch < i32::MAX
+        {
             return self.enter_epoch(self.election_state.epoch + 1);
         }
         let successors = resigned.successors.clone();
         for voter in resigned.unacknowledged.clone() {
-            self.send_to_voter(Purpose::EndEpoch(voter.id), voter.id, |quorum| quorum.end_epoch_request(&successors));
+            self.send_to_voter(RequestKind::EndEpoch(voter.id), voter.id, |quorum| {
+                quorum.end_epoch_request(&successors)
+            });
         }
     }
 

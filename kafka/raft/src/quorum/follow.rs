@@ -11,7 +11,7 @@ use super::role::Role;
 use super::storage::Completion;
 use crate::disk::DiskOp;
 use crate::effect::Alarm;
-use crate::in_flight::Purpose;
+use crate::in_flight::RequestKind;
 use crate::limits::SNAPSHOT_BYTES_MAX;
 use crate::log::{LogError, OffsetAndEpoch};
 use crate::message::{Request, TOPIC, TOPIC_ID};
@@ -24,7 +24,7 @@ pub(super) struct Follower {
     deadline_ms: u64,
     contact: Contact,
     /// The leader has refused a connection since its last response.
-    is_refused: bool,
+    is_connection_refused: bool,
     /// While fetches fail, every second one goes to another node, which may know a newer leader.
     tries_other_node: bool,
     /// The snapshot that is being fetched in place of the log.
@@ -67,12 +67,12 @@ impl Quorum {
     /// to one peer after another, because even an error response names the leader.
     pub(super) fn drive_unattached(&mut self) {
         let Role::Unattached { deadline_ms } = self.role else { return };
-        if self.can_become_candidate() && self.clock.poll(deadline_ms + self.timeout_extension_ms()) {
+        if self.can_become_candidate() && self.clock.is_due(deadline_ms + self.timeout_extension_ms()) {
             self.become_prospective_or_unattached();
         } else if self.may_fetch()
             && let Some(to) = self.next_discovery_address()
         {
-            self.send(Purpose::Fetch, to, self.fetch_request());
+            self.send(RequestKind::Fetch, to, self.fetch_request());
         }
     }
 
@@ -80,9 +80,12 @@ impl Quorum {
     pub(super) fn drive_follower(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
         // The extension is for a slow leader, not for one that is known to be gone.
-        let timeout_extension_ms =
-            if follower.contact == Contact::Lost || follower.is_refused { 0 } else { self.timeout_extension_ms() };
-        if self.clock.poll(follower.deadline_ms + timeout_extension_ms) {
+        let timeout_extension_ms = if follower.contact == Contact::Lost || follower.is_connection_refused {
+            0
+        } else {
+            self.timeout_extension_ms()
+        };
+        if self.clock.is_due(follower.deadline_ms + timeout_extension_ms) {
             return self.become_prospective_or_unattached();
         }
         if self.may_fetch() {
@@ -92,7 +95,7 @@ impl Quorum {
                 .map_or_else(|| self.fetch_request(), |reader| self.fetch_snapshot_request(reader));
             let other_node = if follower.tries_other_node { self.next_discovery_address() } else { None };
             if let Some(to) = other_node.or_else(|| self.leader_address().cloned()) {
-                self.send(Purpose::Fetch, to, request);
+                self.send(RequestKind::Fetch, to, request);
             }
         }
         self.drive_local_voter_update();
@@ -114,7 +117,7 @@ impl Quorum {
         if self.leader_address() == Some(from)
             && let Role::Follower(follower) = &mut self.role
         {
-            follower.is_refused = true;
+            follower.is_connection_refused = true;
             if follower.has_live_leader() {
                 follower.on_leader_lost(deadline_ms);
             }
@@ -171,9 +174,8 @@ impl Quorum {
                 });
             }
 
-            // Adopt the leader's high watermark, as far as this log reaches. `floor` rounds it down to a batch
-            // boundary of this log.
-            if let Some(committed) = self.log.floor(response.high_watermark) {
+            // Adopt the leader's high watermark, as far as this log reaches.
+            if let Some(committed) = self.log.batch_boundary_at_or_below(response.high_watermark) {
                 self.high_watermark = self.high_watermark.max(committed.offset);
                 self.follower().has_caught_up |= committed.offset == response.high_watermark;
             }
@@ -211,7 +213,7 @@ impl Quorum {
     /// A fetch acknowledges the log up to its offset, so the log must be flushed first. That holds for observers too,
     /// because one can become a voter before it learns of that (KAFKA-17332).
     fn may_fetch(&self) -> bool {
-        self.may_send(Purpose::Fetch) && self.is_flushed() && !self.disk.is_writing()
+        self.may_send(RequestKind::Fetch) && self.is_flushed() && !self.disk.is_writing()
     }
 
     /// Cycles through the bootstrap servers and the other voters. A new observer also tries its own advertised address,
@@ -232,7 +234,7 @@ impl Quorum {
 
         // If this log lacks that epoch, truncate to the end of the one before it. The next fetch compares again.
         let offset = if own.epoch == diverging.epoch { own.offset.min(diverging.offset) } else { own.offset };
-        Some(self.log.floor(offset)?.offset)
+        Some(self.log.batch_boundary_at_or_below(offset)?.offset)
     }
 
     /// Appends the batches up to the first invalid one. Kafka's responses may end with a partial batch.
@@ -258,7 +260,7 @@ impl Quorum {
     fn on_leader_alive(&mut self) {
         let deadline_ms = self.clock.after(self.config.timeouts.fetch_ms);
         let follower = self.follower();
-        (follower.tries_other_node, follower.is_refused) = (false, false);
+        (follower.tries_other_node, follower.is_connection_refused) = (false, false);
         if follower.contact != Contact::Lost {
             (follower.contact, follower.deadline_ms) = (Contact::Fetched, deadline_ms);
         }

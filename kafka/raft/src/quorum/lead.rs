@@ -15,7 +15,7 @@ use super::storage::Completion;
 use crate::clock::Now;
 use crate::control::ControlBatch;
 use crate::disk::DiskOp;
-use crate::in_flight::Purpose;
+use crate::in_flight::RequestKind;
 use crate::log::LogError;
 use crate::quorum_state::QuorumState;
 use crate::voters::{ReplicaKey, Voter};
@@ -100,7 +100,7 @@ impl Quorum {
         // The high watermark comes first, because it can complete a voter change and the waiting fetches.
         self.advance_high_watermark();
         self.drive_voter_change();
-        self.wake_fetches();
+        self.complete_fetches();
         let Role::Leader(leader) = &self.role else { return };
         let (local, timeouts) = (self.config.local, self.config.timeouts);
 
@@ -113,7 +113,7 @@ impl Quorum {
                 |voter| if voter.matches(local) { Some(u64::MAX) } else { last_fetch_ms(voter) },
             );
         let has_lost_quorum = !self.is_only_voter()
-            && self.clock.poll(
+            && self.clock.is_due(
                 majority_fetch_ms.unwrap_or(leader.elected_ms)
                     + timeouts.check_quorum_ms()
                     + self.timeout_extension.check_quorum_extension_ms(self.clock.now.mono_ms),
@@ -130,9 +130,9 @@ impl Quorum {
         // that has not fetched in this epoch, or not recently.
         let mut not_fetching = self.voters().keys_without(local.id);
         not_fetching
-            .retain(|voter| last_fetch_ms(*voter).is_none_or(|ms| self.clock.poll(ms + timeouts.begin_epoch_ms())));
+            .retain(|voter| last_fetch_ms(*voter).is_none_or(|ms| self.clock.is_due(ms + timeouts.begin_epoch_ms())));
         for voter in not_fetching {
-            self.send_to_voter(Purpose::BeginEpoch(voter.id), voter.id, |quorum| quorum.begin_epoch_request(voter));
+            self.send_to_voter(RequestKind::BeginEpoch(voter.id), voter.id, |quorum| quorum.begin_epoch_request(voter));
         }
     }
 

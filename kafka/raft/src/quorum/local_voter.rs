@@ -8,7 +8,7 @@ use protocol::messages::{
 
 use super::Quorum;
 use super::role::Role;
-use crate::in_flight::Purpose;
+use crate::in_flight::RequestKind;
 use crate::message::{Request, Response};
 use crate::voters::{KRAFT_VERSIONS, ReplicaKey, Voter};
 
@@ -39,7 +39,8 @@ impl Quorum {
 
     pub(super) fn drive_local_voter_update(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
-        if !follower.has_caught_up || self.config.endpoints.is_empty() || !self.may_send(Purpose::UpdateLocalVoter) {
+        if !follower.has_caught_up || self.config.endpoints.is_empty() || !self.may_send(RequestKind::UpdateLocalVoter)
+        {
             return;
         }
         let request = match self.voters().by_id(self.config.local.id) {
@@ -53,12 +54,12 @@ impl Quorum {
             None => self.add_request(),
         };
         if let Some(to) = self.leader_address() {
-            self.send(Purpose::UpdateLocalVoter, to.clone(), request);
+            self.send(RequestKind::UpdateLocalVoter, to.clone(), request);
         }
     }
 
     pub(super) fn on_local_voter_updated(&mut self, response: &Response<'_>) {
-        self.in_flight.back_off(Purpose::UpdateLocalVoter, self.clock.after(self.config.timeouts.fetch_ms));
+        self.in_flight.back_off(RequestKind::UpdateLocalVoter, self.clock.after(self.config.timeouts.fetch_ms));
         if let (Role::Follower(follower), Response::UpdateRaftVoter(_)) = (&mut self.role, response) {
             follower.has_updated_leader = true;
         }

@@ -11,7 +11,7 @@
 //! | BeginQuorumEpoch | `lead`: `drive_leader` | `epoch`: `on_begin_epoch` |
 //! | Fetch, which acknowledges the follower's log | `follow`: `drive_follower` | `serve_fetch`: `on_fetch` |
 //! | A majority has flushed the LeaderChange record | `lead`: `advance_high_watermark` | |
-//! | The fetch response carries the high watermark | `serve_fetch`: `wake_fetches` | `follow`: `on_fetch_response` |
+//! | The fetch response carries the high watermark | `serve_fetch`: `complete_fetches` | `follow`: `on_fetch_response` |
 //!
 //! Each replica reports the new leader to its host as [`Effect::Leader`]. In Ringlog the host is the `broker` crate:
 //! `poll_event` in `membership/quorum.rs` drains the effects, `leader_changed` there creates the controller on the
@@ -42,7 +42,7 @@ use std::collections::VecDeque;
 
 use protocol::{ErrorCode, Str};
 
-pub use self::change_voters::Refusal;
+pub use self::change_voters::VoterChangeError;
 pub use self::lead::AppendError;
 use self::role::Role;
 pub use self::role::State;
@@ -51,7 +51,7 @@ use crate::clock::{Clock, Now};
 use crate::config::Config;
 use crate::disk::{DiskOp, DiskQueue};
 use crate::effect::{Alarm, Effect, LeaderAndEpoch, ReplyTo};
-use crate::in_flight::{InFlight, Purpose};
+use crate::in_flight::{InFlight, RequestKind};
 use crate::limits::{ALARM_INTERVAL_MS, ALARMS_MAX};
 use crate::log::{Log, OffsetAndEpoch};
 use crate::message::{Reply, Request};
@@ -274,7 +274,7 @@ impl Quorum {
     pub fn handle_request(&mut self, now: Now, reply_to: ReplyTo, listener: &str, request: &Request<'_>) {
         self.event(now, |quorum| {
             if let Err(error) = quorum.dispatch(Origin { reply_to, listener: listener.to_owned() }, request) {
-                quorum.reply(reply_to, request.refusal(error));
+                quorum.reply(reply_to, request.error_response(error));
             }
         });
     }
@@ -337,7 +337,7 @@ impl Quorum {
 
     /// Handles one event, then does everything that has become possible or due.
     fn event<T>(&mut self, now: Now, handle: impl FnOnce(&mut Self) -> T) -> T {
-        // Each deadline that is still pending registers itself again below, through `Clock::poll`.
+        // Each deadline that is still pending registers itself again below, through `Clock::is_due`.
         (self.clock.now, self.clock.wake_ms) = (now, None);
         let result = handle(self);
 
@@ -421,7 +421,7 @@ impl Quorum {
 
         // A resigned leader can stop as soon as its successor is known.
         if let Shutdown::AwaitsSuccessor { deadline_ms } = self.shutdown
-            && (leader_id.is_some() || self.clock.poll(deadline_ms))
+            && (leader_id.is_some() || self.clock.is_due(deadline_ms))
         {
             self.shutdown = Shutdown::Done;
             self.effects.push_back(Effect::Stopped);
@@ -432,27 +432,27 @@ impl Quorum {
         self.held_replies.push(Effect::Reply(to, reply.into()));
     }
 
-    /// Allows one request per purpose at a time, and none until the epoch and the vote are durable.
-    fn may_send(&self, purpose: Purpose) -> bool {
-        self.in_flight.is_free(purpose) && !self.disk.is_saving_state()
+    /// Allows one request per kind at a time, and none until the epoch and the vote are durable.
+    fn may_send(&self, kind: RequestKind) -> bool {
+        self.in_flight.is_free(kind) && !self.disk.is_saving_state()
     }
 
-    fn send(&mut self, purpose: Purpose, to: Address, request: Request<'static>) {
+    fn send(&mut self, kind: RequestKind, to: Address, request: Request<'static>) {
         assert!(!self.disk.is_saving_state(), "a request would be sent before the state is durable");
         let timeouts = self.config.timeouts;
         let timeout_ms =
             if self.state() == State::Unattached { timeouts.discovery_timeout_ms() } else { timeouts.request_ms };
         let deadline_ms = self.clock.after(timeout_ms + self.timeout_extension_ms());
-        let id = self.in_flight.start(purpose, to.clone(), deadline_ms);
+        let id = self.in_flight.start(kind, to.clone(), deadline_ms);
         self.effects.push_back(Effect::Send { id, to, request });
     }
 
     /// A voter without an endpoint for this node's listener is unreachable, and is treated as unresponsive.
-    fn send_to_voter(&mut self, purpose: Purpose, id: i32, request: impl FnOnce(&Self) -> Request<'static>) {
-        if self.may_send(purpose)
+    fn send_to_voter(&mut self, kind: RequestKind, id: i32, request: impl FnOnce(&Self) -> Request<'static>) {
+        if self.may_send(kind)
             && let Some(to) = self.voters().by_id(id).and_then(|voter| voter.endpoints.address(&self.config.listener))
         {
-            self.send(purpose, to.clone(), request(self));
+            self.send(kind, to.clone(), request(self));
         }
     }
 

@@ -5,8 +5,8 @@ use protocol::ErrorCode;
 
 use super::{Quorum, State};
 use crate::clock::Now;
-use crate::effect::Alarm;
-use crate::in_flight::{Failure, Purpose, RequestId};
+use crate::effect::Alarm::{self, Twin as DuplicateNodeId};
+use crate::in_flight::{Failure, RequestId, RequestKind};
 use crate::message::{Response, error_of, metadata_partition};
 use crate::voters::Address;
 
@@ -30,45 +30,50 @@ impl Quorum {
     /// Handles the response to an [`Effect::Send`](crate::Effect::Send), or its failure. A late one is ignored.
     pub fn handle_response(&mut self, now: Now, id: RequestId, response: Result<Response<'_>, Failure>) {
         self.event(now, |quorum| {
-            let Some((purpose, from)) = quorum.in_flight.finish(id) else { return };
+            let Some((kind, from)) = quorum.in_flight.finish(id) else { return };
             let handled = match &response {
-                Ok(response) => quorum.on_response(purpose, from, response),
-                Err(Failure::UnsupportedVersion) => quorum.on_error(purpose, from, ErrorCode::UnsupportedVersion),
-                Err(Failure::Unreachable) => return quorum.on_failure(purpose),
+                Ok(response) => quorum.on_response(kind, from, response),
+                Err(Failure::UnsupportedVersion) => quorum.on_error(kind, from, ErrorCode::UnsupportedVersion),
+                Err(Failure::Unreachable) => return quorum.on_failure(kind),
                 Err(Failure::Refused) => {
                     quorum.on_connection_refused(&from);
-                    return quorum.on_failure(purpose);
+                    return quorum.on_failure(kind);
                 }
             };
             if let Err(alarm) = handled {
                 quorum.alarm(alarm);
-                quorum.on_failure(purpose);
+                quorum.on_failure(kind);
             }
         });
     }
 
     pub(super) fn expire_requests(&mut self) {
-        for purpose in self.in_flight.expire(&mut self.clock) {
-            self.on_failure(purpose);
+        for kind in self.in_flight.expire(&mut self.clock) {
+            self.on_failure(kind);
         }
     }
 
-    fn on_response(&mut self, purpose: Purpose, from: Address, response: &Response<'_>) -> Result<(), Alarm> {
-        match (purpose, response) {
-            _ if response.error() != ErrorCode::None => return self.on_error(purpose, from, response.error()),
-            (Purpose::Probe, Response::ApiVersions(versions)) => self.on_probed(Some(versions)),
-            (Purpose::UpdateLocalVoter, _) => self.on_local_voter_updated(response),
-            _ => return self.on_partition_response(purpose, from, response),
+    fn on_response(&mut self, kind: RequestKind, from: Address, response: &Response<'_>) -> Result<(), Alarm> {
+        match (kind, response) {
+            _ if response.error() != ErrorCode::None => return self.on_error(kind, from, response.error()),
+            (RequestKind::Probe, Response::ApiVersions(versions)) => self.on_probed(Some(versions)),
+            (RequestKind::UpdateLocalVoter, _) => self.on_local_voter_updated(response),
+            _ => return self.on_partition_response(kind, from, response),
         }
         Ok(())
     }
 
-    fn on_partition_response(&mut self, purpose: Purpose, from: Address, response: &Response<'_>) -> Result<(), Alarm> {
+    fn on_partition_response(
+        &mut self,
+        kind: RequestKind,
+        from: Address,
+        response: &Response<'_>,
+    ) -> Result<(), Alarm> {
         let Some((error, leader)) = error_and_leader(response) else { return Err(Alarm::Malformed(from)) };
 
         // A peer in an older epoch knows nothing about the current leader or election.
         if leader.epoch < self.election_state.epoch {
-            return self.on_error(purpose, from, error);
+            return self.on_error(kind, from, error);
         }
 
         // Any response can reveal a higher epoch or the leader, even one with an error.
@@ -85,30 +90,30 @@ impl Quorum {
                 self.become_follower_or_unattached();
             }
         }
-        match (purpose, response) {
+        match (kind, response) {
             // The request was sent in the previous state, so the rest of its response is obsolete.
             _ if before != (self.election_state, self.state()) => {}
-            _ if error != ErrorCode::None => return self.on_error(purpose, from, error),
-            (Purpose::Vote(id), Response::Vote(vote)) => {
+            _ if error != ErrorCode::None => return self.on_error(kind, from, error),
+            (RequestKind::Vote(id), Response::Vote(vote)) => {
                 self.count_vote(id, vote.topics[0].partitions[0].vote_granted.into())
             }
-            (Purpose::BeginEpoch(_), Response::BeginQuorumEpoch(_)) => {
+            (RequestKind::BeginEpoch(_), Response::BeginQuorumEpoch(_)) => {
                 // The voter knows the leader now. Repeat the announcement only if it still does not fetch.
-                self.in_flight.back_off(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
+                self.in_flight.back_off(kind, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
-            (Purpose::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_epoch_acknowledged(id),
+            (RequestKind::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_epoch_acknowledged(id),
             // Only a leader serves a fetch, and it names itself to every node but one with its own id (`leader_for`).
-            // A successful fetch that names no other leader thus reveals a duplicate node id, which `Twin` reports.
-            (Purpose::Fetch, _)
+            // A successful fetch that names no other leader thus reveals a duplicate node id.
+            (RequestKind::Fetch, _)
                 if self.election_state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
             {
-                return Err(Alarm::Twin(from));
+                return Err(DuplicateNodeId(from));
             }
-            (Purpose::Fetch, _) if self.state() != State::Follower => self.on_failure(purpose),
-            (Purpose::Fetch, Response::Fetch(fetch)) => {
+            (RequestKind::Fetch, _) if self.state() != State::Follower => self.on_failure(kind),
+            (RequestKind::Fetch, Response::Fetch(fetch)) => {
                 self.on_fetch_response(from, &fetch.responses[0].partitions[0])?
             }
-            (Purpose::Fetch, Response::FetchSnapshot(fetch)) => {
+            (RequestKind::Fetch, Response::FetchSnapshot(fetch)) => {
                 self.on_fetch_snapshot_response(from, &fetch.topics[0].partitions[0])?
             }
             _ => return Err(Alarm::Malformed(from)),
@@ -116,23 +121,25 @@ impl Quorum {
         Ok(())
     }
 
-    fn on_error(&mut self, purpose: Purpose, from: Address, error: ErrorCode) -> Result<(), Alarm> {
+    fn on_error(&mut self, kind: RequestKind, from: Address, error: ErrorCode) -> Result<(), Alarm> {
         use ErrorCode as E;
         let is_own_address = self.config.endpoints.address(&self.config.listener) == Some(&from);
-        match (purpose, error) {
+        match (kind, error) {
             // A voter that predates KIP-996 does not support pre-votes, so skip to the binding round.
-            (Purpose::Vote(_), E::UnsupportedVersion) if self.state() == State::Prospective => self.become_candidate(),
+            (RequestKind::Vote(_), E::UnsupportedVersion) if self.state() == State::Prospective => {
+                self.become_candidate()
+            }
             // The node at that address has another id or directory id, so the voter's vote will never arrive.
-            (Purpose::Vote(id), E::InvalidVoterKey) => self.count_vote(id, super::election::Vote::Rejected),
-            (Purpose::BeginEpoch(_), E::InvalidVoterKey) => {
-                self.in_flight.back_off(purpose, self.clock.after(self.config.timeouts.begin_epoch_ms()));
+            (RequestKind::Vote(id), E::InvalidVoterKey) => self.count_vote(id, super::election::Vote::Rejected),
+            (RequestKind::BeginEpoch(_), E::InvalidVoterKey) => {
+                self.in_flight.back_off(kind, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
             // The leader listens at the address that this node advertises. The peer did not send DUPLICATE_VOTER: that
             // code is substituted here, and in no other alarm, so that the host can recognize this case.
-            (Purpose::UpdateLocalVoter, E::InvalidRequest) if is_own_address => {
+            (RequestKind::UpdateLocalVoter, E::InvalidRequest) if is_own_address => {
                 return Err(Alarm::Refused(from, E::DuplicateVoter));
             }
-            (Purpose::UpdateLocalVoter, E::UnsupportedVersion) => self.on_failure(purpose),
+            (RequestKind::UpdateLocalVoter, E::UnsupportedVersion) => self.on_failure(kind),
             // Retrying does not fix these errors. They need an operator.
             (
                 _,
@@ -140,24 +147,24 @@ impl Quorum {
             ) => {
                 return Err(Alarm::Refused(from, error));
             }
-            (Purpose::Fetch, _) => {
+            (RequestKind::Fetch, _) => {
                 self.on_fetch_error(&from, error);
-                self.on_failure(purpose);
+                self.on_failure(kind);
             }
-            _ => self.on_failure(purpose),
+            _ => self.on_failure(kind),
         }
         Ok(())
     }
 
     /// Backs off. The current state sends the request again once the backoff has expired.
-    fn on_failure(&mut self, purpose: Purpose) {
+    fn on_failure(&mut self, kind: RequestKind) {
         let timeouts = self.config.timeouts;
         let backoff_ms =
-            if purpose == Purpose::UpdateLocalVoter { timeouts.fetch_ms } else { timeouts.retry_backoff_ms };
-        self.in_flight.back_off(purpose, self.clock.after(backoff_ms));
-        match purpose {
-            Purpose::Fetch => self.on_fetch_failed(),
-            Purpose::Probe => self.on_probed(None),
+            if kind == RequestKind::UpdateLocalVoter { timeouts.fetch_ms } else { timeouts.retry_backoff_ms };
+        self.in_flight.back_off(kind, self.clock.after(backoff_ms));
+        match kind {
+            RequestKind::Fetch => self.on_fetch_failed(),
+            RequestKind::Probe => self.on_probed(None),
             _ => {}
         }
     }

@@ -69,12 +69,12 @@ impl Quorum {
 
     /// Serves the waiting fetches that have new records or a new high watermark, or whose wait has expired. A fetch
     /// updated the replica's progress when it arrived, and must not do so again (KAFKA-15100).
-    pub(super) fn wake_fetches(&mut self) {
+    pub(super) fn complete_fetches(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         let is_ready = |fetch: &mut Fetch| {
             fetch.end.offset < self.log.end().offset
                 || leader.high_watermark > Some(fetch.known_high_watermark)
-                || self.clock.poll(fetch.deadline_ms)
+                || self.clock.is_due(fetch.deadline_ms)
         };
         let ready: Vec<Fetch> = leader.waiting_fetches.extract_if(.., is_ready).collect();
         for fetch in ready {

@@ -44,7 +44,8 @@ impl Quorum {
     /// Returns `None` unless a committed batch of the log ends at `end_offset`.
     pub fn snapshot_header(&self, end_offset: i64, last_timestamp_ms: i64) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let is_committed = end_offset > self.log.start().offset && end_offset <= self.committed_offset;
-        let id = self.log.floor(end_offset).filter(|id| id.offset == end_offset && is_committed)?;
+        let id =
+            self.log.batch_boundary_at_or_below(end_offset).filter(|id| id.offset == end_offset && is_committed)?;
         let membership = self.log.memberships_until(end_offset).last()?;
         let mut batch = ControlBatch::new(0, id.epoch, self.clock.now.wall_ms).snapshot_header(last_timestamp_ms);
         if let Some(voters) = &membership.voters {

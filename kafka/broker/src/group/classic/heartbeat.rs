@@ -12,7 +12,7 @@ use protocol::ErrorCode;
 pub(crate) struct HeartbeatRequest {
     /// The group id.
     pub(crate) group: GroupId,
-    /// The generation that the member believes to be current.
+    /// The generation of the member's last JoinGroup response.
     pub(crate) generation: i32,
     /// The member id.
     pub(crate) member: MemberId,

@@ -189,7 +189,7 @@ impl GroupCoordinator {
         let before = group.and_then(Group::classic).and_then(|classic| classic.member_for(id, instance));
         let charge = group.and_then(|group| group.charge_of(id, instance));
         let has_room = self.cx.memory.has_room_for(request.member_bytes(before), charge);
-        let type_fits = self.cx.long_ids.has_room_for(&request.protocol_type)
+        let type_fits = self.cx.oversized_names.has_room_for(&request.protocol_type)
             || group.is_some_and(|group| group.protocol_type() == request.protocol_type);
         if has_room && type_fits { Ok(()) } else { Err(self.cx.refuse_for_memory(&request.group)) }
     }
@@ -289,8 +289,7 @@ impl ClassicGroup {
         };
         member.charge_to(&id, &cx.memory);
         self.add(id.clone(), member, &request.protocol_type);
-        // An oversized protocol type counts against `long_ids`, the memory budget for oversized strings.
-        self.charge_protocol_type(&cx.long_ids);
+        self.charge_protocol_type(&cx.oversized_names);
 
         // A new member cannot send heartbeats until its JoinGroup completes, so its own session timeout does not apply
         // yet.
@@ -321,8 +320,8 @@ impl ClassicGroup {
         self.rebalance(cx, "a member rejoined");
     }
 
-    /// Updates the member's protocols and timeouts, and parks its JoinGroup. An earlier request of the member that
-    /// still waits fails: its connection is gone, or the client is misbehaving.
+    /// Updates the member's protocols and timeouts, and makes its JoinGroup wait. An earlier request of the member
+    /// that still waits fails: its connection is gone, or the client is misbehaving.
     fn update_member(&mut self, cx: &mut GroupContext, to: RequestTicket, request: &JoinRequest, id: &MemberId) {
         let Some(member) = self.members.get_mut(id) else { return };
         let superseded = std::mem::replace(&mut member.awaiting, Awaiting::Join(to));
@@ -353,7 +352,7 @@ impl ClassicGroup {
 
         // Keep a copy of the old member, to restore it if the new id cannot be stored.
         let before = (old.clone(), member.clone());
-        self.put_static(new.clone(), member, old);
+        self.insert_static_member(new.clone(), member, old);
         self.update_member(cx, to, &request, &new);
         self.restart_session(cx, &new);
         match &self.state {
@@ -372,7 +371,7 @@ impl ClassicGroup {
     }
 
     /// Inserts a static member under another id. It inherits the old id's leadership and its pending SyncGroup.
-    fn put_static(&mut self, new: MemberId, member: Member, old: &MemberId) {
+    fn insert_static_member(&mut self, new: MemberId, member: Member, old: &MemberId) {
         if let Some(instance) = &member.instance {
             self.static_members.insert(instance.clone(), new.clone());
         }
@@ -438,7 +437,7 @@ impl ClassicGroup {
                 cx.timers.cancel(Timer::Session(self.id.clone(), new.clone()));
                 self.members.remove(&new);
                 let (old_id, member) = old;
-                self.put_static(old_id.clone(), member, &new);
+                self.insert_static_member(old_id.clone(), member, &new);
                 self.restart_session(cx, &old_id);
                 reply = JoinReply::error("", append_error(error, ErrorCode::UnknownServerError));
             }

@@ -97,7 +97,7 @@ impl ClassicGroup {
         if self.members.is_empty() {
             self.become_empty(cx);
         } else if self.elect_joined_leader() {
-            self.form_generation(cx);
+            self.start_next_generation(cx);
         } else {
             // Only absent static members are left. A generation needs a leader that is present to compute the
             // assignment.
@@ -135,8 +135,8 @@ impl ClassicGroup {
     }
 
     /// Starts the sync phase: selects the protocol, and responds to every waiting JoinGroup.
-    #[expect(clippy::expect_used, reason = "a member is only let in with a protocol that all others support")]
-    fn form_generation(&mut self, cx: &mut GroupContext) {
+    #[expect(clippy::expect_used, reason = "a member is admitted only with a protocol that all others support")]
+    fn start_next_generation(&mut self, cx: &mut GroupContext) {
         assert!(self.is_preparing(), "a generation begins at the end of a join phase");
         debug_assert!(self.members.iter().any(|(id, m)| self.is_leader(id) && m.has_joined()), "the leader has joined");
         self.advance_generation();

@@ -36,7 +36,7 @@ impl ClassicGroup {
 
     /// Completes the load. Every member gets a full session timeout in which to find this coordinator.
     pub(crate) fn finish_replay(&mut self, cx: &mut GroupContext) {
-        self.charge_protocol_type(&cx.long_ids);
+        self.charge_protocol_type(&cx.oversized_names);
         self.members.keys().for_each(|id| self.restart_session(cx, id));
         if self.members.len() > cx.settings.members_max {
             self.prepare_rebalance(cx, "the group is larger than group.max.size");

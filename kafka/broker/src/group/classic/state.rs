@@ -13,7 +13,7 @@
 use super::member::{Member, Protocol};
 use crate::group::effects::{Continuation, Pending, timeout_ms};
 use crate::group::ids::{GroupId, Incarnation, InstanceId, MemberId};
-use crate::group::memory::{Charge, LongIdBudget};
+use crate::group::memory::{Charge, OversizedNameBudget};
 use crate::group::modern::find_member;
 use crate::group::state::{CONSUMER, Group};
 use crate::group::subscription::topics_of;
@@ -151,8 +151,8 @@ impl ClassicGroup {
     }
 
     /// The protocol type is charged to the group, which keeps it after its last member has left.
-    pub(crate) fn charge_protocol_type(&mut self, long_ids: &LongIdBudget) {
-        self._protocol_type_charge = long_ids.charge(self.protocol_type.as_deref().unwrap_or_default());
+    pub(crate) fn charge_protocol_type(&mut self, oversized_names: &OversizedNameBudget) {
+        self._protocol_type_charge = oversized_names.charge(self.protocol_type.as_deref().unwrap_or_default());
     }
 
     /// Removes a member or pending member. If it was the leader, any other member takes over.

@@ -59,8 +59,8 @@ impl GroupCoordinator {
     pub(crate) fn sync(&mut self, now: Now, to: RequestTicket, request: SyncRequest) {
         self.cx.now = now;
         let refusal = match self.check_group_id_and_active(&request.group) {
-            // The load restores only generations that had an assignment, so the member must rejoin to find out where it
-            // stands.
+            // The load restores only generations that had an assignment, so the member must rejoin to learn its
+            // generation.
             Err(ErrorCode::CoordinatorLoadInProgress) => Some(ErrorCode::RebalanceInProgress),
             Err(error) => Some(error),
             Ok(()) => None,
@@ -223,7 +223,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The member whose assignment `id` gets. That is `id` itself, unless the bug is planted.
+    /// The member whose assignment `id` gets. That is `id` itself, unless the simulator injects a bug.
     fn assignee<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
         let first = self.members.keys().next().filter(|_| marks::planted!("broker: give two members one assignment"));
         first.unwrap_or(id)

@@ -77,7 +77,7 @@ pub(crate) struct HeartbeatReply {
 
 impl ConsumerHeartbeat {
     fn check(&self, cx: &GroupContext) -> Result<(), GroupError> {
-        self.check_texts()?;
+        self.check_strings()?;
         match self.epoch {
             JOIN_EPOCH => self.check_join()?,
             STATIC_LEAVE_EPOCH if self.instance.is_none() => {
@@ -100,7 +100,7 @@ impl ConsumerHeartbeat {
         }
     }
 
-    fn check_texts(&self) -> Result<(), GroupError> {
+    fn check_strings(&self) -> Result<(), GroupError> {
         let (group, member) = (self.group.as_str(), self.member.as_str());
         let (instance, rack) = (self.instance.as_ref().map(InstanceId::as_str), self.rack.as_deref());
         modern::check_not_blank(&[("GroupId", Some(group))])?;

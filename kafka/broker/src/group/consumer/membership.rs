@@ -89,10 +89,10 @@ impl ConsumerGroup {
             .extend(since.into_iter().map(|(partition, since)| (partition, Owner { member: new.clone(), since })));
         step.records.push(records::member(step.group, new, &metadata));
         if let Some(target) = target {
-            step.records.push(records::target(step.group, new, &target));
+            step.records.push(records::target_assignment(step.group, new, &target));
             self.targets.insert(new.clone(), target);
         }
-        step.records.extend(records::current(step.group, new, self));
+        step.records.extend(records::current_assignment(step.group, new, self));
     }
 
     /// Resets a static member that returns under its old member id. Like one with a new id, it starts at epoch 0.
@@ -117,7 +117,7 @@ impl ConsumerGroup {
         self.put_metadata(id, metadata);
         self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &step.cx.memory));
         self.update_patterns(step, old_pattern, new_pattern.clone());
-        self.recharge(&step.cx.memory);
+        self.update_memory_charge(&step.cx.memory);
 
         // A new member without any topic changes no assignment, so it joins in the current epoch.
         let resolved = new_pattern.and_then(|pattern| self.patterns.get(&pattern));
@@ -133,7 +133,7 @@ impl ConsumerGroup {
 
         // The new epoch's record must have the hash of the topics that are still subscribed.
         self.refresh_topics(step, true);
-        self.recharge(&step.cx.memory);
+        self.update_memory_charge(&step.cx.memory);
 
         // The next heartbeat of any member computes the target assignment for this epoch.
         self.bump_epoch(step);
@@ -151,7 +151,7 @@ impl ConsumerGroup {
             member.state = MemberState::Unreleased;
         }
         self.set_assignment(id, assigned, PartitionSet::new());
-        step.records.extend(records::current(step.group, id, self));
+        step.records.extend(records::current_assignment(step.group, id, self));
     }
 
     /// Restarts a member's session timeout.

@@ -75,7 +75,7 @@ impl ConsumerGroup {
         }
 
         self.reservation.bytes = assignment_bytes(self.reservation.topics.values().copied(), self.members.len());
-        self.recharge(&cx.memory);
+        self.update_memory_charge(&cx.memory);
     }
 
     /// Whether partitions that were left out can be assigned now.
@@ -103,11 +103,11 @@ impl ConsumerGroup {
         let bytes_max = count * (ASSIGNED_PARTITION_BYTES + ASSIGNED_TOPIC_BYTES);
         let bytes = assignment_bytes(topics.values().copied(), self.members.len()).min(bytes_max);
         self.reservation = Reservation { topics, bytes, is_partial: true, charge: Charge::default() };
-        self.recharge(memory);
+        self.update_memory_charge(memory);
     }
 
     /// Updates the charge. Partitions that are no longer reserved count until their owners have revoked them.
-    pub(super) fn recharge(&mut self, memory: &MemberMemory) {
+    pub(super) fn update_memory_charge(&mut self, memory: &MemberMemory) {
         if self.members.is_empty() {
             self.reservation = Reservation::default();
             return;

@@ -72,7 +72,7 @@ impl ConsumerGroup {
         for (id, target) in ids.into_iter().zip(targets) {
             let is_same = self.targets.get(&id).map_or(target.is_empty(), |before| **before == target);
             if !is_same {
-                step.records.push(records::target(step.group, &id, &target));
+                step.records.push(records::target_assignment(step.group, &id, &target));
                 self.targets.insert(id, Arc::new(target));
             }
         }
@@ -152,8 +152,8 @@ impl ConsumerGroup {
             member.state = next.state;
         }
         self.set_assignment(id, next.assigned, next.revoking);
-        self.recharge(&step.cx.memory);
-        step.records.extend(records::current(step.group, id, self));
+        self.update_memory_charge(&step.cx.memory);
+        step.records.extend(records::current_assignment(step.group, id, self));
 
         // A member that does not revoke in time blocks the next owner, so it is fenced. Classic members have their
         // deadlines for JoinGroup and SyncGroup instead.

@@ -75,7 +75,7 @@ pub(super) fn assignment_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupR
 }
 
 /// The record of a member's target assignment.
-pub(super) fn target(group: &GroupId, id: &MemberId, partitions: &PartitionSet) -> GroupRecord {
+pub(super) fn target_assignment(group: &GroupId, id: &MemberId, partitions: &PartitionSet) -> GroupRecord {
     let of = |(topic, set): (&Uuid, &std::collections::BTreeSet<i32>)| TopicPartition {
         topic_id: *topic,
         partitions: set.iter().copied().collect(),
@@ -85,7 +85,7 @@ pub(super) fn target(group: &GroupId, id: &MemberId, partitions: &PartitionSet) 
 }
 
 /// The record of a member's current assignment, or `None` if it is not a member.
-pub(super) fn current(group: &GroupId, id: &MemberId, state: &ConsumerGroup) -> Option<GroupRecord> {
+pub(super) fn current_assignment(group: &GroupId, id: &MemberId, state: &ConsumerGroup) -> Option<GroupRecord> {
     let member = state.members.get(id)?;
     let value = ConsumerGroupCurrentMemberAssignmentValue {
         member_epoch: member.epoch,

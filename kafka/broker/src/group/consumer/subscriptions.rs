@@ -101,7 +101,7 @@ impl ConsumerGroup {
         if known.is_none_or(|known| known.topics != resolved.topics) {
             step.records.push(records::pattern(step.group, text, &resolved));
             self.patterns.insert(text.clone(), resolved);
-            self.recharge(&step.cx.memory);
+            self.update_memory_charge(&step.cx.memory);
         }
     }
 

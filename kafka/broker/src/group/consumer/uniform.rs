@@ -26,11 +26,14 @@ pub(super) fn assign(spec: &Spec) -> Vec<PartitionSet> {
 fn kept(spec: &Spec) -> (Vec<Vec<TopicIdPartition>>, HashSet<TopicIdPartition>) {
     let mut taken = HashSet::new();
     let of = |member: &super::assignor::SpecMember, taken: &mut HashSet<(Uuid, i32)>| -> Vec<(Uuid, i32)> {
-        let there = |(topic, partition): &(Uuid, i32)| {
+        let is_assignable = |(topic, partition): &(Uuid, i32)| {
             spec.topics.get(topic).is_some_and(|count| (0..*count).contains(partition))
                 && member.topics.binary_search(topic).is_ok()
         };
-        partitions::iter(&member.previous_target).filter(there).filter(|partition| taken.insert(*partition)).collect()
+        partitions::iter(&member.previous_target)
+            .filter(is_assignable)
+            .filter(|partition| taken.insert(*partition))
+            .collect()
     };
     let kept = spec.members.iter().map(|member| of(member, &mut taken)).collect();
     (kept, taken)
@@ -39,13 +42,13 @@ fn kept(spec: &Spec) -> (Vec<Vec<TopicIdPartition>>, HashSet<TopicIdPartition>) 
 fn homogeneous(spec: &Spec) -> Vec<PartitionSet> {
     let total: usize = spec.topics.values().map(|count| usize::try_from(*count).unwrap_or(0)).sum();
     let quota = total / spec.members.len();
-    let mut larger = total % spec.members.len();
+    let mut extra_slots = total % spec.members.len();
     let (mut kept, mut taken) = kept(spec);
 
     // Trim members to the quota. The remainder goes first to members that already have more, which saves moves.
     for own in &mut kept {
-        let keeps_one_more = own.len() > quota && larger > 0;
-        larger -= usize::from(keeps_one_more);
+        let keeps_one_more = own.len() > quota && extra_slots > 0;
+        extra_slots -= usize::from(keeps_one_more);
         for partition in own.drain((quota + usize::from(keeps_one_more)).min(own.len())..) {
             taken.remove(&partition);
         }
@@ -73,7 +76,7 @@ fn free<'a>(spec: &'a Spec, taken: &'a HashSet<(Uuid, i32)>) -> impl Iterator<It
 struct Topic {
     id: Uuid,
     /// Partitions by member. Invariant: a key for each subscriber.
-    shares: BTreeMap<usize, BTreeSet<i32>>,
+    by_member: BTreeMap<usize, BTreeSet<i32>>,
 }
 
 fn heterogeneous(spec: &Spec) -> Vec<PartitionSet> {
@@ -82,7 +85,7 @@ fn heterogeneous(spec: &Spec) -> Vec<PartitionSet> {
     let mut topics = topics_of(spec, &kept);
 
     // Start with the topics that have the fewest subscribers, because the others can then even out the load.
-    topics.sort_unstable_by_key(|topic| (topic.shares.len(), topic.id));
+    topics.sort_unstable_by_key(|topic| (topic.by_member.len(), topic.id));
     for topic in &mut topics {
         let count = spec.topics.get(&topic.id).copied().unwrap_or(0);
         let free: Vec<i32> = (0..count).filter(|partition| !taken.contains(&(topic.id, *partition))).collect();
@@ -99,8 +102,8 @@ fn heterogeneous(spec: &Spec) -> Vec<PartitionSet> {
     }
     let mut all = vec![PartitionSet::new(); spec.members.len()];
     for topic in topics {
-        for (member, share) in topic.shares.into_iter().filter(|(_, share)| !share.is_empty()) {
-            all[member].insert(topic.id, share);
+        for (member, assigned) in topic.by_member.into_iter().filter(|(_, assigned)| !assigned.is_empty()) {
+            all[member].insert(topic.id, assigned);
         }
     }
     all
@@ -110,14 +113,14 @@ fn topics_of(spec: &Spec, kept: &[Vec<(Uuid, i32)>]) -> Vec<Topic> {
     let mut topics: BTreeMap<Uuid, Topic> = BTreeMap::new();
     for (index, member) in spec.members.iter().enumerate() {
         for id in member.topics.iter() {
-            let topic = topics.entry(*id).or_insert_with(|| Topic { id: *id, shares: BTreeMap::new() });
-            topic.shares.insert(index, BTreeSet::new());
+            let topic = topics.entry(*id).or_insert_with(|| Topic { id: *id, by_member: BTreeMap::new() });
+            topic.by_member.insert(index, BTreeSet::new());
         }
     }
     for (index, own) in kept.iter().enumerate() {
         for (id, partition) in own {
-            if let Some(share) = topics.get_mut(id).and_then(|topic| topic.shares.get_mut(&index)) {
-                share.insert(*partition);
+            if let Some(assigned) = topics.get_mut(id).and_then(|topic| topic.by_member.get_mut(&index)) {
+                assigned.insert(*partition);
             }
         }
     }
@@ -126,11 +129,12 @@ fn topics_of(spec: &Spec, kept: &[Vec<(Uuid, i32)>]) -> Vec<Topic> {
 
 /// Gives each partition to the subscriber with the least load.
 fn spread(topic: &mut Topic, free: &[i32], loads: &mut [usize]) {
-    let mut order: BTreeSet<(usize, usize)> = topic.shares.keys().map(|member| (loads[*member], *member)).collect_set();
+    let mut order: BTreeSet<(usize, usize)> =
+        topic.by_member.keys().map(|member| (loads[*member], *member)).collect_set();
     for partition in free {
         let Some((load, member)) = order.pop_first() else { return };
-        if let Some(share) = topic.shares.get_mut(&member) {
-            share.insert(*partition);
+        if let Some(assigned) = topic.by_member.get_mut(&member) {
+            assigned.insert(*partition);
         }
         loads[member] = load + 1;
         order.insert((load + 1, member));
@@ -140,11 +144,12 @@ fn spread(topic: &mut Topic, free: &[i32], loads: &mut [usize]) {
 /// Moves partitions of the topic while one of their owners has at least two more than another subscriber. Returns
 /// whether any moved.
 fn balance(topic: &mut Topic, loads: &mut [usize]) -> bool {
-    let mut order: BTreeSet<(usize, usize)> = topic.shares.keys().map(|member| (loads[*member], *member)).collect_set();
+    let mut order: BTreeSet<(usize, usize)> =
+        topic.by_member.keys().map(|member| (loads[*member], *member)).collect_set();
     let mut givers: BTreeSet<(usize, usize)> = topic
-        .shares
+        .by_member
         .iter()
-        .filter(|(_, share)| !share.is_empty())
+        .filter(|(_, assigned)| !assigned.is_empty())
         .map(|(member, _)| (loads[*member], *member))
         .collect_set();
     let mut moved = false;
@@ -152,16 +157,16 @@ fn balance(topic: &mut Topic, loads: &mut [usize]) -> bool {
         if most < least + 2 {
             break;
         }
-        let Some(partition) = topic.shares.get_mut(&giver).and_then(BTreeSet::pop_last) else { break };
-        if let Some(share) = topic.shares.get_mut(&taker) {
-            share.insert(partition);
+        let Some(partition) = topic.by_member.get_mut(&giver).and_then(BTreeSet::pop_last) else { break };
+        if let Some(assigned) = topic.by_member.get_mut(&taker) {
+            assigned.insert(partition);
         }
         for (member, before, after) in [(giver, most, most - 1), (taker, least, least + 1)] {
             loads[member] = after;
             order.remove(&(before, member));
             order.insert((after, member));
             givers.remove(&(before, member));
-            if topic.shares.get(&member).is_some_and(|share| !share.is_empty()) {
+            if topic.by_member.get(&member).is_some_and(|assigned| !assigned.is_empty()) {
                 givers.insert((after, member));
             }
         }

@@ -1,5 +1,5 @@
-//! One step of a modern group, and the two conditions for a new target assignment: changed topics and an elapsed
-//! interval.
+//! The context of one update of a modern group, and the two conditions for a new target assignment: changed topics and
+//! an elapsed interval.
 
 use crate::group::effects::GroupContext;
 use crate::group::ids::GroupId;
@@ -10,7 +10,8 @@ use crate::metadata::{MetadataImage, TopicImage};
 /// The metadata hash of a group that subscribes to no topic: FNV's offset basis.
 pub(crate) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
 
-/// One step of a group: the context that it runs in, and the records that it produces.
+/// One update of a group, by a heartbeat or a timer: its context, and the records that it produces. They are appended
+/// together, like those of Kafka's `CoordinatorResult`.
 #[derive(Debug)]
 pub(crate) struct Step<'a> {
     /// The timers, settings, topics and current time.

@@ -43,7 +43,7 @@ impl ShareGroup {
         let previous_epoch =
             if member.current.epoch == epoch { member.current.previous_epoch } else { member.current.epoch };
         member.current = Assignment { epoch, previous_epoch, partitions };
-        step.records.push(records::current(step.group, id, &member.current));
+        step.records.push(records::current_assignment(step.group, id, &member.current));
         has_changed
     }
 
@@ -77,7 +77,7 @@ impl ShareGroup {
 
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if member.target != target {
-                step.records.push(records::target(step.group, id, &target));
+                step.records.push(records::target_assignment(step.group, id, &target));
                 member.target = target;
             }
         }

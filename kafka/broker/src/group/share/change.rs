@@ -294,7 +294,7 @@ impl Group {
         let count = state.topics.len();
         state.topics.retain(|id, topic| *topic.name != *name || cx.image.topic_by_id(*id).is_some());
         if state.topics.len() < count {
-            state.recharge(cx, &self.id);
+            state.update_memory_charge(cx, &self.id);
             let records = vec![records::state_topics(&self.id, state)];
             self.store(cx, records, None);
         }

@@ -149,7 +149,7 @@ impl GroupCoordinator {
         let deferred = apply(state, &mut step);
         let records = step.records;
         if !records.is_empty() {
-            state.recharge(&self.cx, id);
+            state.update_memory_charge(&self.cx, id);
         }
         group.store(&mut self.cx, records, deferred);
         self.groups.insert(group.id.clone(), group);

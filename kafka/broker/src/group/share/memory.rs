@@ -12,7 +12,7 @@ use protocol::btree::CollectBTree;
 
 impl ShareGroup {
     /// A group that is loaded from the log is charged even beyond the budget.
-    pub(super) fn recharge(&mut self, cx: &GroupContext, id: &GroupId) {
+    pub(super) fn update_memory_charge(&mut self, cx: &GroupContext, id: &GroupId) {
         self.charge = cx.share_memory.charge(self.bytes(id));
     }
 

@@ -69,13 +69,13 @@ pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) 
     record(member_key(MEMBER, group, id), |w| value.encode(w, VERSION))
 }
 
-pub(super) fn target(group: &GroupId, id: &MemberId, target: &PartitionSet) -> GroupRecord {
+pub(super) fn target_assignment(group: &GroupId, id: &MemberId, target: &PartitionSet) -> GroupRecord {
     let topics = target.iter().map(|(&topic_id, of)| TopicPartition { topic_id, partitions: list(of) });
     let value = ShareGroupTargetAssignmentMemberValue { topic_partitions: topics.collect() };
     record(member_key(TARGET, group, id), |w| value.encode(w, VERSION))
 }
 
-pub(super) fn current(group: &GroupId, id: &MemberId, current: &Assignment) -> GroupRecord {
+pub(super) fn current_assignment(group: &GroupId, id: &MemberId, current: &Assignment) -> GroupRecord {
     let topics = current.partitions.iter().map(|(&topic_id, of)| TopicPartitions { topic_id, partitions: list(of) });
     let value = ShareGroupCurrentMemberAssignmentValue {
         member_epoch: current.epoch,

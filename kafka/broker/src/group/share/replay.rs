@@ -53,7 +53,7 @@ impl Replay for ShareGroup {
 
     fn finish_replay(&mut self, cx: &mut GroupContext, group: &GroupId) {
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
-        self.recharge(cx, group);
+        self.update_memory_charge(cx, group);
         self.members.keys().for_each(|id| restart_session(cx, group, id));
     }
 }

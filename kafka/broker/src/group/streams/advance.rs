@@ -52,7 +52,7 @@ impl StreamsGroup {
 
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if *member.target != target {
-                step.records.push(records::target(step.group, id, &target));
+                step.records.push(records::target_assignment(step.group, id, &target));
                 member.target = Arc::new(target);
             }
         }
@@ -102,7 +102,7 @@ impl StreamsGroup {
         };
 
         let has_changed = next.assigned != member.current.assigned;
-        step.records.push(records::current(step.group, id, &next));
+        step.records.push(records::current_assignment(step.group, id, &next));
         self.put_current(id, next);
         self.watch_revocation(step.cx, step.group, id);
         has_changed

@@ -142,7 +142,7 @@ impl StreamsGroup {
         let inputs_changed = self.update_inputs(step, admitted);
         if member_changed || inputs_changed {
             self.bump_epoch(step);
-            self.recharge(&step.cx.memory);
+            self.update_memory_charge(&step.cx.memory);
         }
         let delayed = self.update_targets(step);
         let tasks_changed = self.reconcile(step, id, request.owned.as_ref(), Promotion::of(request.sender.version));

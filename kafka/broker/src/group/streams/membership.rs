@@ -18,7 +18,7 @@ impl StreamsGroup {
 
         if self.members.is_empty() {
             self.shutdown_requester = None;
-            self.recharge(&step.cx.memory);
+            self.update_memory_charge(&step.cx.memory);
 
             // No heartbeat is left to compute the empty assignment.
             self.assignment_epoch = self.metadata.epoch;
@@ -36,7 +36,7 @@ impl StreamsGroup {
         away.active_since = away.actives().map(|task| (task.clone(), JOIN_EPOCH)).collect();
 
         step.cx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
-        step.records.push(records::current(step.group, id, &away));
+        step.records.push(records::current_assignment(step.group, id, &away));
         self.put_current(id, away);
     }
 

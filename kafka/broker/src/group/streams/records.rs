@@ -91,14 +91,14 @@ pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &Metadata) -> Gro
     record(member_key(MEMBER, group, id), |w| value.encode(w, VERSION))
 }
 
-pub(super) fn target(group: &GroupId, id: &MemberId, target: &Tasks) -> GroupRecord {
+pub(super) fn target_assignment(group: &GroupId, id: &MemberId, target: &Tasks) -> GroupRecord {
     let [active_tasks, standby_tasks, warmup_tasks] =
         tasks::to_lists(target, |id, partitions| TaskIds { subtopology_id: id.into(), partitions });
     let value = TargetValue { active_tasks, standby_tasks, warmup_tasks };
     record(member_key(TARGET, group, id), |w| value.encode(w, VERSION))
 }
 
-pub(super) fn current(group: &GroupId, id: &MemberId, current: &Current) -> GroupRecord {
+pub(super) fn current_assignment(group: &GroupId, id: &MemberId, current: &Current) -> GroupRecord {
     let [active_tasks, standby_tasks, warmup_tasks] = with_epochs(&current.assigned, current);
     let [active, standby, warmup] = with_epochs(&current.revoking, current);
     let value = CurrentValue {

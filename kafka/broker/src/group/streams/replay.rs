@@ -56,7 +56,7 @@ impl Replay for StreamsGroup {
     fn finish_replay(&mut self, cx: &mut GroupContext, group: &GroupId) {
         self.metadata.epoch = self.metadata.epoch.max(self.assignment_epoch).max(INITIAL_EPOCH);
         self.layout = self.topology.as_ref().and_then(|it| Layout::derive(it, &cx.image).ok()).map(Arc::new);
-        self.recharge(&cx.memory);
+        self.update_memory_charge(&cx.memory);
 
         self.members.values_mut().for_each(|member| member.has_foreign_endpoints = true);
         for id in self.members.keys() {

@@ -45,7 +45,7 @@ pub(crate) struct StreamsHeartbeat<'a> {
 
 impl<'a> StreamsHeartbeat<'a> {
     pub(crate) fn parse(sender: Sender, mut body: StreamsGroupHeartbeatRequest<'a>) -> Result<Self, GroupError> {
-        check_texts(&sender, &body)?;
+        check_strings(&sender, &body)?;
         check_fields(&body)?;
         check_task_counts(&body)?;
 
@@ -118,7 +118,7 @@ pub(crate) fn check_limit(error: ErrorCode, what: &str, count: usize, max: usize
     Err(GroupError::new(error, format!("The request has {count} {what}; at most {max} are allowed.")))
 }
 
-fn check_texts(sender: &Sender, body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), GroupError> {
+fn check_strings(sender: &Sender, body: &StreamsGroupHeartbeatRequest<'_>) -> Result<(), GroupError> {
     let ids = [
         ("MemberId", Some(&*body.member_id)),
         ("GroupId", Some(&*body.group_id)),

@@ -148,7 +148,7 @@ impl StreamsGroup {
     }
 
     /// Updates the charge for the topology and the tasks.
-    pub(super) fn recharge(&mut self, memory: &MemberMemory) {
+    pub(super) fn update_memory_charge(&mut self, memory: &MemberMemory) {
         let layout = self.layout.as_deref().filter(|_| !self.members.is_empty());
         let bytes = self.topology.as_ref().map_or(0, |topology| group_bytes(topology, layout, &self.metadata.config));
         self.charge = memory.charge(bytes);
@@ -190,7 +190,7 @@ impl ModernGroup for StreamsGroup {
 
     fn charge_all_to(&mut self, memory: &MemberMemory) {
         self.members.iter_mut().for_each(|(id, member)| member.charge_to(id, memory));
-        self.recharge(memory);
+        self.update_memory_charge(memory);
     }
 
     fn is_subscribed_to(&self, topic: &str) -> bool {

@@ -204,7 +204,7 @@ fn long_group_ids_have_a_memory_limit_that_short_ones_ignore() {
     assert_eq!(commit(&mut s, "short"), ErrorCode::None);
 
     s.coordinator.unload(s.now, 0);
-    assert!(s.coordinator.cx.long_ids.has_room_for(&long(2_000)));
+    assert!(s.coordinator.cx.oversized_names.has_room_for(&long(2_000)));
 }
 
 #[test]

@@ -16,9 +16,8 @@ use protocol::messages::heartbeat::{HeartbeatRequest as Body, HeartbeatResponse}
 /// Passes a heartbeat to the coordinator, and responds now or after a delay.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Unserved> {
     let body = request.body(Body::decode)?;
-    // Note on the connection that this response may be held, so that the client's next request can end the hold. This
-    // does not renew the member's session.
-    broker.note_heartbeat(request, &body.group_id);
+    // This response may be held, and the client's next request must then be able to end the hold.
+    broker.track_holdable_heartbeat(request, &body.group_id);
     broker.route_group(request, &body.group_id)?;
     let heartbeat = HeartbeatRequest {
         group: (&*body.group_id).into(),

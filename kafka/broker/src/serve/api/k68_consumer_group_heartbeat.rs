@@ -31,9 +31,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         return Ok(());
     }
 
-    // Note on the connection that this response may be held, so that the client's next request can end the hold. This
-    // does not renew the member's session.
-    broker.note_heartbeat(request, &body.group_id);
+    // This response may be held, and the client's next request must then be able to end the hold.
+    broker.track_holdable_heartbeat(request, &body.group_id);
     broker.route_group(request, &body.group_id)?;
     for name in body.subscribed_topic_names.iter().flatten() {
         broker.access(request).topic_name(name).map_err(Unserved::Denied)?;

@@ -103,8 +103,9 @@ impl<S: Storage> Broker<S> {
             return api::private_resources::refuse(self, request, rejection);
         }
 
-        let mut response =
-            request.body(|r, version| raft::Request::decode(r, request.header.key, version))?.refusal(rejection.code);
+        let mut response = request
+            .body(|r, version| raft::Request::decode(r, request.header.key, version))?
+            .error_response(rejection.code);
         let message = Some(rejection.message.clone().into());
         match &mut response {
             raft::Response::DescribeQuorum(it) => it.error_message = message,

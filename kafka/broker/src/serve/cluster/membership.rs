@@ -7,7 +7,7 @@ use crate::controller::ChangeTicket;
 use crate::cores::Endpoint;
 use crate::io::Timer;
 use crate::log_dirs::DirId;
-use crate::membership::{MemberEvent, Membership, Screened};
+use crate::membership::{MemberEvent, Membership, SenderVerdict};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
 use crate::serve::host::Effect;
@@ -60,20 +60,20 @@ impl<S: Storage> Broker<S> {
                 self.forward_to_active_controller(request);
             }
         } else if let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster()) {
-            // Two checks precede the quorum, and a healthy cluster's requests pass both. `screen` checks the sender for
-            // conflicting committed metadata and for a duplicate node id. `intercept` serves a forced recovery
-            // (`ringlog cluster recover`): it takes uploads of newer metadata, and the fetches that the quorum must not
-            // see. If either returns a code, that is the response. For an accepted upload, the code is NONE.
-            let refusal = match membership.screen(self.now, request, &mut body, cluster) {
-                Screened::Admitted => membership.intercept(self.now, request, &body),
-                Screened::Refused(code) => Some(code),
-                Screened::Fatal(reason) => {
+            // Two checks precede the quorum, and a healthy cluster's requests pass both. The sender is checked for
+            // conflicting committed metadata and for a duplicate node id. A forced recovery (`ringlog cluster recover`)
+            // then takes the uploads of newer metadata, and the fetches that the quorum must not see. If either returns
+            // a code, that is the response. For an accepted upload, the code is NONE.
+            let early_response = match membership.check_sender(self.now, request, &mut body, cluster) {
+                SenderVerdict::Accepted => membership.serve_recovery_request(self.now, request, &body),
+                SenderVerdict::Rejected(code) => Some(code),
+                SenderVerdict::Fatal(reason) => {
                     self.fail_node(reason);
                     return Ok(());
                 }
             };
-            if let Some(code) = refusal {
-                let reply = raft::Reply::from(body.refusal(code));
+            if let Some(code) = early_response {
+                let reply = raft::Reply::from(body.error_response(code));
                 self.respond(request.origin, &request.header, |writer, version| reply.encode(writer, version));
                 self.cluster.wake_ms = 0;
             } else {
@@ -154,12 +154,12 @@ impl<S: Storage> Broker<S> {
         let Some(membership) = &mut self.cluster.membership else { return };
 
         // These two steps act only in a forced recovery. The surviving controller waits for the newest metadata log,
-        // and a node with a newer log than the survivor's uploads the next chunk of its metadata (the "offer").
+        // and a node with a newer log than the survivor's uploads the next chunk of its metadata.
         membership.drive_recovery(self.now, timer);
-        membership.send_offer(context!(self), cluster);
+        membership.send_recovery_chunk(context!(self), cluster);
         self.effects.extend(membership.drive_quorum(self.now).map(Effect::Cluster));
         if let Some(controller) = self.controller_host.controller()
-            && membership.review_brokers(self.now, controller, cluster, timer)
+            && membership.run_controller_tasks(self.now, controller, cluster, timer)
         {
             self.drive_controller();
         }
@@ -232,7 +232,7 @@ impl<S: Storage> Broker<S> {
                     self.controller_host.controller = controller;
                     self.drive_controller();
                 }
-                MemberEvent::Left => {
+                MemberEvent::Stopped => {
                     self.cluster.leave();
                     self.broadcast(|| ShardMessage::ShutdownAllowed);
                 }

@@ -1,6 +1,6 @@
-//! Screens requests to the quorum by their sender's [`Provenance`]. It enforces three assumptions of Raft that an
-//! operator can break: all nodes share one history, a voter remembers what it has acknowledged, and a node id belongs
-//! to one process.
+//! Checks each request to the quorum against its sender's [`Provenance`]. That enforces three assumptions of Raft that
+//! an operator can break: all nodes share one history, a voter remembers what it has acknowledged, and a node id
+//! belongs to one process.
 //!
 //! | The sender | Result |
 //! |---|---|
@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 
 /// The top-level error for a node whose committed metadata the receiver lacks. It is sent only to nodes that understand
 /// it.
-pub(super) const HISTORY_CONFLICT: ErrorCode = ErrorCode::InconsistentTopicId;
+pub(super) const COMMITTED_METADATA_CONFLICT: ErrorCode = ErrorCode::InconsistentTopicId;
 
 /// For this long after startup, a single node exits if it is addressed as a voter. Running peers send a request within
 /// one second.
@@ -39,48 +39,48 @@ const NEW_CLUSTER_MS: u64 = 10_000;
 const WARN_INTERVAL_MS: u64 = 60_000;
 /// A conflict is reported for this long after the last rejection. The node retries far more often.
 const CONFLICT_MS: u64 = 15_000;
-/// The maximum number of duplicates that wait for the controller's next review.
-const PROVEN_MAX: usize = 64;
+/// The maximum number of duplicates that wait for the controller's periodic tasks.
+const DETECTED_DUPLICATES_MAX: usize = 64;
 
-/// The result of screening a request.
+/// The result of checking a request's sender.
 #[derive(Debug)]
-pub(crate) enum Screened {
-    Admitted,
-    Refused(ErrorCode),
+pub(crate) enum SenderVerdict {
+    Accepted,
+    Rejected(ErrorCode),
     /// A fatal error for this node, with its reason.
     Fatal(String),
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Screen {
+pub(super) struct SenderChecks {
     /// The log end that a previous process knew to be committed.
     pub(super) stored_committed: OffsetAndEpoch,
     /// The node that knows of the newest committed records that this one lacks.
-    pub(super) witness: Option<i32>,
+    pub(super) most_advanced_node: Option<i32>,
     /// This process has been rejected as a duplicate.
     pub(super) is_rejected: bool,
     /// The process that fetches under each node id, to detect duplicates. Used only while this node is the leader.
-    pub(super) incumbents: Incumbents,
-    /// The duplicates that have fetched since the last review, each with the processes that have used its log
-    /// directory.
-    proven: BTreeMap<Uuid, (Duplicate, Vec<Uuid>)>,
+    pub(super) fetchers_by_node_id: Incumbents,
+    /// The duplicates that have fetched since the controller's last periodic tasks, each with the processes that have
+    /// used its log directory.
+    detected_duplicates: BTreeMap<Uuid, (Duplicate, Vec<Uuid>)>,
     started_ms: u64,
-    /// When a controller last rejected this node with [`HISTORY_CONFLICT`].
-    refused_ms: Option<u64>,
+    /// When a controller last rejected this node with [`COMMITTED_METADATA_CONFLICT`].
+    rejected_ms: Option<u64>,
     /// When the next warning is due about a rejection by this node, and about a rejection of this node.
     warn_ms: [u64; 2],
 }
 
-impl Screen {
-    pub(super) fn new(now_ms: u64) -> Screen {
-        Screen { started_ms: now_ms, ..Screen::default() }
+impl SenderChecks {
+    pub(super) fn new(now_ms: u64) -> SenderChecks {
+        SenderChecks { started_ms: now_ms, ..SenderChecks::default() }
     }
 }
 
 impl Membership {
     /// The end of this node's log, as far as it is known to be committed.
     pub(crate) fn committed_end(&self) -> OffsetAndEpoch {
-        let (quorum, stored) = (&self.replica.quorum, self.screen.stored_committed);
+        let (quorum, stored) = (&self.replica.quorum, self.sender_checks.stored_committed);
         quorum.committed_end().max(if quorum.has_batch_end(stored) { stored } else { OffsetAndEpoch::default() })
     }
 
@@ -95,19 +95,19 @@ impl Membership {
         }
     }
 
-    /// Screens a request according to the module's table. A duplicate's Fetch is rewritten as a consumer's.
-    pub(crate) fn screen(
+    /// Checks a sender according to the module's table. A duplicate's Fetch is rewritten as a consumer's.
+    pub(crate) fn check_sender(
         &mut self,
         now: Now,
         request: &Request<impl Chunk>,
         body: &mut raft::Request<'_>,
         cluster: &ClusterSettings,
-    ) -> Screened {
+    ) -> SenderVerdict {
         let sender = request.body(|reader, version| Provenance::decode(body, reader, version));
-        let (Ok(Some(sender)), Some(id)) = (sender, sender_id(body)) else { return Screened::Admitted };
+        let (Ok(Some(sender)), Some(id)) = (sender, sender_id(body)) else { return SenderVerdict::Accepted };
         let (image, peer) = (self.replica.image(), request.client.peer.ip());
         if self.is_second_cluster(now, body, &sender) {
-            return Screened::Fatal(format!(
+            return SenderVerdict::Fatal(format!(
                 "node {id} at {peer} has this node as a voter of its cluster, so this node has created a second cluster. Is its disk \
                  mounted? To rebuild it, start it with an empty log directory and without formatting, and name another controller \
                  in controller.quorum.bootstrap.servers or with --join"
@@ -116,19 +116,19 @@ impl Membership {
 
         // The quorum itself rejects a request from another cluster.
         if body.cluster_id() != image.settings().cluster_id.as_deref() {
-            return Screened::Admitted;
+            return SenderVerdict::Accepted;
         }
 
         let is_rejected = duplicates::is_rejected(image, id, &sender.processes);
-        if self.has_other_history(body, &sender) {
-            if is_due(&mut self.screen.warn_ms[0], now) {
+        if self.conflicts_with_sender(body, &sender) {
+            if is_due(&mut self.sender_checks.warn_ms[0], now) {
                 tracing::error!(
                     "node {id} at {peer} has committed metadata that this node lacks, so they cannot work together: a majority \
                      of the voters was formatted again, or restored from a backup. See \"Controllers without the committed \
                      metadata\" in the manual's recovery page"
                 );
             }
-            return Screened::Refused(HISTORY_CONFLICT);
+            return SenderVerdict::Rejected(COMMITTED_METADATA_CONFLICT);
         }
 
         // Learn what the sender knows to be committed before the quorum handles the request, which may be a vote.
@@ -136,24 +136,25 @@ impl Membership {
         let missing = self.replica.quorum.unreplicated_committed_end();
         self.replica.quorum.learn_committed(now.into(), sender.committed);
         if self.replica.quorum.unreplicated_committed_end() > missing {
-            self.screen.witness = Some(id);
+            self.sender_checks.most_advanced_node = Some(id);
         }
 
-        let is_newcomer = sender.processes.first().is_some_and(|it| self.screen.incumbents.is_newcomer(id, *it));
+        let is_newcomer =
+            sender.processes.first().is_some_and(|it| self.sender_checks.fetchers_by_node_id.is_newcomer(id, *it));
         match body {
             raft::Request::Fetch(fetch) => {
                 self.detect_duplicate_controller(now, fetch, (sender, is_rejected), cluster);
                 if is_rejected {
                     fetch.replica_state.replica_id = -1;
                 }
-                Screened::Admitted
+                SenderVerdict::Accepted
             }
             raft::Request::UpdateRaftVoter(_) if is_newcomer && self.replica.quorum.kraft_version() > 0 => {
-                Screened::Refused(ErrorCode::RequestTimedOut)
+                SenderVerdict::Rejected(ErrorCode::RequestTimedOut)
             }
-            raft::Request::BeginQuorumEpoch(_) | raft::Request::EndQuorumEpoch(_) => Screened::Admitted,
-            _ if is_rejected => Screened::Refused(ErrorCode::InvalidVoterKey),
-            _ => Screened::Admitted,
+            raft::Request::BeginQuorumEpoch(_) | raft::Request::EndQuorumEpoch(_) => SenderVerdict::Accepted,
+            _ if is_rejected => SenderVerdict::Rejected(ErrorCode::InvalidVoterKey),
+            _ => SenderVerdict::Accepted,
         }
     }
 
@@ -172,13 +173,13 @@ impl Membership {
         receiver == local_id
             && !is_established
             && sender.committed.offset > 0
-            && now.mono_ms < self.screen.started_ms + NEW_CLUSTER_MS
+            && now.mono_ms < self.sender_checks.started_ms + NEW_CLUSTER_MS
             && self.replica.quorum.leader().leader_id == Some(local_id)
             && !image.is_recovering()
             && image.is_cluster_of(local_id)
     }
 
-    fn has_other_history(&self, body: &raft::Request<'_>, sender: &Provenance) -> bool {
+    fn conflicts_with_sender(&self, body: &raft::Request<'_>, sender: &Provenance) -> bool {
         let epoch = match body {
             raft::Request::Fetch(fetch) => fetch.topics.first().and_then(|it| it.partitions.first()),
             _ => None,
@@ -190,15 +191,15 @@ impl Membership {
 
     /// Whether a controller lacks metadata that this node knows to be committed, so that the node cannot follow it.
     pub(crate) fn has_metadata_conflict(&self, now: Now) -> bool {
-        self.screen.refused_ms.is_some_and(|refused_ms| now.mono_ms < refused_ms + CONFLICT_MS)
+        self.sender_checks.rejected_ms.is_some_and(|rejected_ms| now.mono_ms < rejected_ms + CONFLICT_MS)
     }
 
-    /// Handles a response with the error [`HISTORY_CONFLICT`].
-    pub(super) fn on_history_conflict(&mut self, now: Now) {
-        self.screen.refused_ms = Some(now.mono_ms);
+    /// Handles a response with the error [`COMMITTED_METADATA_CONFLICT`].
+    pub(super) fn on_committed_metadata_conflict(&mut self, now: Now) {
+        self.sender_checks.rejected_ms = Some(now.mono_ms);
         // Postpone the warning that there is no controller, which would be misleading.
         self.warn_ms = now.mono_ms + CONTROLLER_WAIT_MS;
-        if is_due(&mut self.screen.warn_ms[1], now) {
+        if is_due(&mut self.sender_checks.warn_ms[1], now) {
             tracing::error!(
                 "a controller lacks metadata that this node knows to be committed: a majority of the voters was formatted again, or \
                  restored from a backup. This node keeps its metadata and records, and waits. To go on with them, stop all nodes, \
@@ -226,7 +227,7 @@ impl Membership {
 
         let address = sender.address.as_deref().map(duplicates::printable);
         let this = Duplicate { broker_id: id, incarnation_id: process, address };
-        let proven = if is_rejected {
+        let detected = if is_rejected {
             Some((this, sender.processes))
         } else if id == image.settings().node_id {
             self.member.processes().all(|own| own != process).then_some((this, Vec::new()))
@@ -245,31 +246,36 @@ impl Membership {
                 leader_end_offset: quorum.log_end().offset,
             };
             let silence_ms = cluster.quorum_timeouts.fetch_ms + quorum.timeout_extension_ms();
-            self.screen.incumbents.handle_fetch(fetch, now.mono_ms, silence_ms).map(|it| (it, Vec::new()))
+            self.sender_checks
+                .fetchers_by_node_id
+                .handle_fetch(fetch, now.mono_ms, silence_ms)
+                .map(|it| (it, Vec::new()))
         };
-        if let Some(proven) = proven.filter(|(it, _)| it.address.is_some() && self.screen.proven.len() < PROVEN_MAX) {
-            self.screen.proven.insert(proven.0.incarnation_id, proven);
+        if let Some(detected) = detected.filter(|(it, _)| {
+            it.address.is_some() && self.sender_checks.detected_duplicates.len() < DETECTED_DUPLICATES_MAX
+        }) {
+            self.sender_checks.detected_duplicates.insert(detected.0.incarnation_id, detected);
         }
     }
 
     /// Records the duplicates that have fetched. The active controller is never one: if it was rejected, the operator
     /// has since recovered the quorum on it.
     pub(super) fn record_duplicates(&mut self, plan: &mut Plan, attempts: &mut Attempts, now_ms: u64) {
-        for (duplicate, earlier) in std::mem::take(&mut self.screen.proven).into_values() {
+        for (duplicate, earlier) in std::mem::take(&mut self.sender_checks.detected_duplicates).into_values() {
             attempts.bar(plan, duplicate, &earlier, now_ms);
         }
-        if self.screen.is_rejected {
+        if self.sender_checks.is_rejected {
             duplicates::readmit(plan, &Vec::from_iter(self.member.processes()));
         }
     }
 
     /// Applies the list of rejected duplicates in the committed metadata to this process.
-    pub(super) fn apply_duplicates(&mut self, now: Now, cluster: &ClusterSettings) {
+    pub(super) fn apply_rejected_duplicate_nodes(&mut self, now: Now, cluster: &ClusterSettings) {
         let image = self.replica.image();
         let (id, refused) = (image.settings().node_id, image.duplicates());
         let is_rejected =
             !refused.is_empty() && duplicates::is_rejected(image, id, &Vec::from_iter(self.member.processes()));
-        if is_rejected && !self.screen.is_rejected && !cluster.is_broker {
+        if is_rejected && !self.sender_checks.is_rejected && !cluster.is_broker {
             tracing::error!(
                 "this log directory was refused as a duplicate of controller {id}, so this node does not vote; give each node a \
                  node.id of its own. To replace that controller with this node, stop it, and start this one with an empty log directory"
@@ -281,7 +287,7 @@ impl Membership {
         if !is_rejected && refused.iter().any(|it| Some(it.incarnation_id) == registered) {
             self.register_ms.get_or_insert(0);
         }
-        self.screen.is_rejected = is_rejected;
+        self.sender_checks.is_rejected = is_rejected;
         self.replica.quorum.abstain(now.into(), is_rejected);
     }
 }

@@ -24,7 +24,7 @@ const PAUSE_MS: u64 = 500;
 const WARN_INTERVAL_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
-pub(super) struct Offer {
+pub(super) struct RecoveryUpload {
     /// The destination of the last Fetch.
     pub(super) fetched_from: Option<Address>,
     transfer: Option<Transfer>,
@@ -45,19 +45,19 @@ struct Transfer {
 impl Membership {
     /// Handles the top-level error of a Fetch response.
     pub(super) fn on_fetch_error(&mut self, now: Now, error: ErrorCode) {
-        let (offer, end) = (&mut self.offer, self.replica.quorum.log_end());
-        let Some(to) = offer.fetched_from.clone() else { return };
+        let (upload, end) = (&mut self.recovery_upload, self.replica.quorum.log_end());
+        let Some(to) = upload.fetched_from.clone() else { return };
 
-        if error == NEWER_METADATA_WANTED && offer.transfer.is_none() && now.mono_ms >= offer.paused_until_ms {
-            offer.paused_until_ms = now.mono_ms + PAUSE_MS;
+        if error == NEWER_METADATA_WANTED && upload.transfer.is_none() && now.mono_ms >= upload.paused_until_ms {
+            upload.paused_until_ms = now.mono_ms + PAUSE_MS;
             let Some(snapshot) = self.replica.snapshot_of_whole_log() else { return };
             tracing::info!("the quorum is being recovered from older metadata, so this node sends its own to {to}");
-            offer.transfer = Some(Transfer { to, end, snapshot, position: 0, is_in_flight: false });
+            upload.transfer = Some(Transfer { to, end, snapshot, position: 0, is_in_flight: false });
         } else if error == NEWER_METADATA_REJECTED {
             // Postpone the warning that there is no controller, which would be misleading.
             self.warn_ms = now.mono_ms + CONTROLLER_WAIT_MS;
-            if now.mono_ms >= offer.warn_ms {
-                offer.warn_ms = now.mono_ms + WARN_INTERVAL_MS;
+            if now.mono_ms >= upload.warn_ms {
+                upload.warn_ms = now.mono_ms + WARN_INTERVAL_MS;
                 tracing::error!(
                     "the quorum at {to} was recovered from older metadata than this node's, which ends at offset {} in epoch {}. This \
                      node keeps its metadata and records, and waits. See `ringlog cluster status`",
@@ -69,8 +69,8 @@ impl Membership {
     }
 
     /// Sends the next chunk, unless one is in flight.
-    pub(crate) fn send_offer(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) {
-        let Some(transfer) = self.offer.transfer.as_mut().filter(|it| !it.is_in_flight) else { return };
+    pub(crate) fn send_recovery_chunk(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) {
+        let Some(transfer) = self.recovery_upload.transfer.as_mut().filter(|it| !it.is_in_flight) else { return };
         let bytes_max = usize::try_from(cluster.quorum_fetch_max_bytes).unwrap_or(0).clamp(1, CHUNK_BYTES_MAX);
         let rest = &transfer.snapshot[transfer.position..];
         let bytes = rest[..rest.len().min(bytes_max)].to_vec();
@@ -83,18 +83,24 @@ impl Membership {
         };
         let call =
             Call { key: FetchSnapshotRequest::KEY, versions: FetchSnapshotRequest::VERSIONS, encode: Box::new(encode) };
-        cx.links.call(&transfer.to, Channel::Elections, call, MemberCall::Offer, cx.now.mono_ms + CONTROLLER_WAIT_MS);
+        cx.links.call(
+            &transfer.to,
+            Channel::Elections,
+            call,
+            MemberCall::RecoveryChunk,
+            cx.now.mono_ms + CONTROLLER_WAIT_MS,
+        );
     }
 
     /// Continues or ends the transfer. After a failure, the survivor requests the metadata again.
-    pub(super) fn on_offer_response(&mut self, now: Now, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn on_recovery_chunk_response(&mut self, now: Now, outcome: &Outcome<impl Chunk>) {
         let is_accepted =
             outcome.read(FetchSnapshotResponse::decode).is_ok_and(|it| it.error_code == ErrorCode::None.code());
-        match &mut self.offer.transfer {
+        match &mut self.recovery_upload.transfer {
             Some(transfer) if is_accepted && transfer.position < transfer.snapshot.len() => {
                 transfer.is_in_flight = false
             }
-            _ => (self.offer.transfer, self.offer.paused_until_ms) = (None, now.mono_ms + PAUSE_MS),
+            _ => (self.recovery_upload.transfer, self.recovery_upload.paused_until_ms) = (None, now.mono_ms + PAUSE_MS),
         }
     }
 }

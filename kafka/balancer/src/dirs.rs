@@ -1,4 +1,10 @@
 //! Log directories of brokers that have several: a replica must fit on one of them, however much room they have together.
+//!
+//! A rebalance relieves a broker by the sum of its log directories, and moves no replica between them. Directories with
+//! identical figures count as one disk.
+//!
+//! Kafka and release 0.3 ignore the log directory that a plan has chosen for a new replica. In a cancellation, a
+//! controller of 0.3 also reverts manual reassignments.
 
 use crate::{Disk, Plan};
 use std::collections::HashMap;

@@ -10,6 +10,9 @@
 //!
 //! In a cluster the controller makes this comparison, with the generations in the probe files, and stops only the
 //! affected partitions.
+//!
+//! Generations are recorded once a second. So a copy from the last two seconds before the node stopped is not
+//! recognized, and neither is a consistent copy of all directories.
 
 use crate::data_dir::KAFKA_WAS_HERE;
 use crate::identity;

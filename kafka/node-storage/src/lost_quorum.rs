@@ -1,4 +1,10 @@
 //! The core of `ringlog cluster recover`, which the simulator runs too. The report and the confirmation belong to the command.
+//!
+//! The survivor's metadata can be older than the brokers' logs, so the command skips 10,000 leader epochs and four
+//! billion producer ids. It does not check the partitions' logs. Kafka and releases before 0.4 cannot send their
+//! metadata to the survivor, and Kafka and earlier releases apply retention during an unfinished recovery. After
+//! `--finish`, a node with a snapshot of newer metadata cannot join until you move its `__cluster_metadata-0` out of
+//! the log directory.
 
 use super::quorum_log::{Inspected, Membership, QuorumLog};
 use broker::controller::recovery;

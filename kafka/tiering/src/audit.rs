@@ -1,4 +1,13 @@
 //! What an audit of the bucket checks, and what it finds. It only reads, and uses no cache.
+//!
+//! | Object | Check | If it is missing or corrupt |
+//! |---|---|---|
+//! | Extent | Its footer and one block, which is the next one each time | The leader uploads it again, if its local log still has the records |
+//! | Page, manifest | Whole | Only reported. A missing manifest of a topic that is only backed up begins anew |
+//! | Journal objects of the current runs | Their footers, and one section of each | The records go into an extent at once |
+//!
+//! Findings are kept in memory, so after a restart they are unreported until the partition's next turn. Garbage,
+//! extents that are set aside, and the objects that only earlier restore points need are not checked.
 
 use crate::backup::Cipher;
 use crate::journal::Progress;

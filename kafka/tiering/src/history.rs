@@ -7,6 +7,11 @@
 //!  original   A ─► B ─► C ─► D ─► E        the bucket has E
 //!  copy            B, next C               it knows neither E nor a way there
 //! ```
+//!
+//! Two cases cannot be told from a move or a crash: a copy that starts while the original is stopped, and a snapshot
+//! from the original's last two intervals. An original that was displaced while it could not reach the bucket keeps
+//! writing until its next renewal. An abandoned object is taken over by a wiped cluster with the same id, and after
+//! `rebuild-metadata`. That command forgets the level and the directory if it has no readable snapshot.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,5 +1,7 @@
 //! One partition's log as a restore finds it. The [service](crate::service::Service::read_backup_log) reads it, for
 //! `ringlog restore` and for the simulator alike.
+//!
+//! A restore reads the footers before the manifests, so it misses nothing that moves in between.
 
 use crate::journal::{Index, Piece, Plan};
 use crate::manifest::Manifest;

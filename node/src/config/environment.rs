@@ -4,6 +4,9 @@
 //!
 //! `RINGLOG_ENV_OVERRIDES_FILE` says whether variables override a file. By default they do in the container image, as
 //! in `apache/kafka`, and not elsewhere, as for Kafka's scripts. One notice names the variables that are not read.
+//!
+//! If both `KAFKA_X` and `KAFKA_CFG_X` are set, Bitnami's precedence applies, with a warning. An empty variable sets an
+//! empty value, unless the setting needs one.
 
 use super::bitnami::{self, Bitnami};
 use super::listener_security::Security;

@@ -3,6 +3,10 @@
 //! ZooKeeper has no format step. Here the voter with the lowest id formats itself once every other voter has reported,
 //! on its election port, that it is empty too. The others then join it like any empty node. A majority is not enough:
 //! two servers that have lost their disks would create a second cluster.
+//!
+//! `zookeeper-server-start` starts in the background. Without `-daemon` it stays in the foreground at a terminal, or as
+//! the main process of a service or container. If a single server cannot start in the background, it exits with 0, so
+//! that a script for one broker goes on.
 
 use super::announcement::{Announcement, Probe};
 use super::zoo_cfg::{Server, ZooCfg};

@@ -3,6 +3,12 @@
 //!
 //! Only what has changed in this broker's file is sent, so a restart overrides neither another broker's edit nor a
 //! dynamic setting.
+//!
+//! - The controllers take `num.partitions`, `default.replication.factor`, `min.insync.replicas`,
+//!   `unclean.leader.election.enable`, `delete.topic.enable`, `auto.leader.rebalance.enable` and
+//!   `leader.imbalance.check.interval.seconds` from the brokers' files. A value that you have set dynamically stays.
+//! - The first broker's chroot path applies to the view. An ensemble holds one cluster, so a broker with another path
+//!   is refused.
 
 use broker::config::Values;
 use broker::metadata::ensemble::{CHROOT_PREFIX, KEYS, PREFIX};

@@ -3,6 +3,10 @@
 //!
 //! `families` formats the sums for Prometheus, and `summary` for the web console. `client_routes` decides how the
 //! console connects to the brokers.
+//!
+//! Among the metrics with Kafka's JMX names, unlike in Kafka, the leader also counts the ISR shrinks that the
+//! controller makes, and the request count has no `version` label. The quantiles of `TotalTimeMs` are interpolated from
+//! histogram buckets over about the last minute, and exclude the time to send the response.
 
 mod client_memory;
 mod client_routes;

@@ -1,4 +1,9 @@
 //! A submitted schema: whether a subject already has it, and whether it is compatible.
+//!
+//! Karapace compares type names as they are spelled, and Ringlog stores Avro's as Java prints them, and Protobuf's
+//! fully qualified. If a client spells them differently, Karapace adds an Avro version, and can refuse the Protobuf
+//! schema as incompatible. Ringlog finds Karapace's versions in their subjects, but may give such a schema a new id in
+//! another subject.
 
 use crate::error::{Error, Result};
 use crate::json::Json;

@@ -1,4 +1,7 @@
 //! The registry's HTTP port: authentication, and the path that serves known schemas without a thread switch.
+//!
+//! A request other than GET is refused if it has an `Origin` header. A loopback port refuses anonymous requests for a
+//! public DNS name.
 
 use crate::error::{Code, Result};
 use crate::limits::{BODY_BYTES_MAX, INLINE_BODY_BYTES_MAX};

@@ -1,4 +1,17 @@
 //! The rule that keeps an id from being assigned twice, although compaction or a lost tail has removed its record.
+//!
+//! | Threat | Rule |
+//! |---|---|
+//! | Two writers, or a crash | The conditional append |
+//! | Compaction after a hard delete | Every batch ends with a mark that has each context's highest id |
+//! | Failover, restore, unclean election | The mark names the cluster's history. If that has changed, the next write first raises the mark by 100,000 |
+//! | `accept-loss`, `skip-corrupt` | A later batch has the mark. If instead the log's last offset has no record, the next write raises it too |
+//! | The loss of that mark too | Its floor is first stored in the topic setting `ringlog.schema.id.floor` |
+//! | An import | It cannot change the schema of an existing id |
+//! | Another registry has used an id twice | The first schema counts, for as long as compaction keeps the records' order |
+//!
+//! The rule does not cover a loss of more than 100,000 ids or of an imported id beyond them, the loss of both the mark
+//! and the setting, an import of a hard-deleted id, or the deletion of the topic.
 
 use crate::error::{Code, Result};
 use crate::json::{Json, as_i32, find, number, object, string};

@@ -1,4 +1,7 @@
 //! The responses of the routes that change nothing. Lists leave out what the caller may not read.
+//!
+//! A lookup by id with an unqualified `subject` prefers a context in which that subject has the id, the default one
+//! first.
 
 use crate::candidate::Candidate;
 use crate::decide::settings;

@@ -1,4 +1,7 @@
 //! The records of `_schemas`, in Confluent's format. Their effects are in `state`.
+//!
+//! A rewrite keeps unknown fields, and a hard delete writes a tombstone for every spelling of the key. Unknown key
+//! types are ignored. A record that does not parse is skipped, logged and counted.
 
 use crate::ids::Mark;
 use crate::json::{self, Json, Members, as_i32, find, number, object, string, take};

@@ -4,6 +4,15 @@
 //! with a switchover over a working link.
 //!
 //! With tiered storage both regions share one `bucket`. `mishaps` are the faults that need an operator.
+//!
+//! The runs check that:
+//!
+//! - the logs and topic settings converge, and the follower never has a group offset without the output that was
+//!   committed with it;
+//! - overlapping and chained exactly-once jobs have whole transactions and one result for each input, under both
+//!   transaction protocols;
+//! - no promotion succeeds while the other quorum responds or denies access;
+//! - the former primary keeps everything it acknowledged until its divergent tail is explicitly truncated.
 
 mod bucket;
 pub(crate) mod failback;

@@ -10,6 +10,9 @@
 //!
 //! This crate reaches brokers only through the wire protocol. Starting a broker, and the tools that read its files,
 //! such as `dump-log` and `verify`, are in `node`, whose binary dispatches to this crate.
+//!
+//! Control characters in names and settings are escaped, also by Kafka's tools. Records as text, and an `--export` that
+//! is redirected, stay raw.
 
 pub mod acls;
 pub mod applet;

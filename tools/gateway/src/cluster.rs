@@ -1,4 +1,7 @@
 //! The brokers that the gateway knows: the upstreams from the command line, and those that responses have named.
+//!
+//! If a broker moves to another address, the gateway queries an upstream for the new one. With SASL it cannot, and
+//! learns it from the next Metadata response to a client; if no known broker is left, a client must bootstrap again.
 
 use crate::identity::Identity;
 use crate::limits::{DISCOVERY_BACKOFF, DISCOVERY_BACKOFF_MAX};

@@ -1,5 +1,8 @@
 //! Which cluster the gateway serves. Every connection reports its cluster id before it carries a client, and all that
 //! carry clients have the same. [`cluster`](crate::cluster) decides when to switch to another.
+//!
+//! If a broker's address leads to another cluster, while an `--upstream` address still leads to the current one or does
+//! not respond, that address gets no clients, with a warning.
 
 use crate::limits::{CLUSTER_ID_CHARS_MAX, PROBE_BYTES_MAX};
 use crate::link::BrokerConnection;

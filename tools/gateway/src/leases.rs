@@ -9,6 +9,9 @@
 //!                         cluster MkU3OEVBNTcwNTJENDM2Qg                once it is known
 //!                         broker 1 9094 1798547226 quic://a:9092     id, local port, renewal in Unix seconds, address
 //! ```
+//!
+//! Gateways that share the directory never take each other's ports, even while the owner is stopped. Releases up to 0.2
+//! kept no record.
 
 use crate::limits::LEASE_S;
 use crate::upstream::{Address, Upstream};

@@ -1,4 +1,7 @@
 //! Pure functions that decide what a survey of the cluster means for a migration. Nothing here sends a request.
+//!
+//! A node does not start if it cannot load a truststore that was set dynamically, or if `ssl.client.auth=required` was
+//! set only dynamically. Other dynamic listener, TLS and SASL settings have no effect. `plan` warns of both.
 
 use broker::config::broker::{self as keys, Standing};
 use broker::config::topic::OWN;

@@ -1,5 +1,7 @@
 //! Replaces one node: waits until the cluster can spare it, stops it, starts the other program on its log directories,
 //! and waits until it is in sync. A repeated command resumes at the first of these stages that is not done.
+//!
+//! If a step is interrupted between stop and start, the node stays down until it is run again.
 
 use super::local::{self, Holder, Local};
 use super::server::Load;

@@ -2,6 +2,9 @@
 //!
 //! [`Server`] is a machine: it takes a [`Cluster`], the bytes of clients and the time, and gives bytes back. The sockets, and how
 //! the metadata become a `Cluster`, are in the `node` crate.
+//!
+//! A node serves its local metadata, which lags slightly and is stale while the node is isolated. Rapid changes may be
+//! merged. After a restart it accepts no sessions until it has found the controller.
 
 pub mod client;
 mod cluster;

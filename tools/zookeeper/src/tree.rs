@@ -1,5 +1,8 @@
 //! The znodes, with the counters that ZooKeeper keeps of each, and the events that a change comes to. Which znodes a cluster has
 //! is in `layout`.
+//!
+//! The zxid is the metadata log offset. Znode times and versions are local to the node and reset on restart, so a watch
+//! may fire spuriously after a reconnect.
 
 use crate::wire::Writer;
 use std::collections::BTreeMap;

@@ -2,6 +2,13 @@
 //!
 //! The controller sets only the window, which quinn's pacer spreads over the round trip. It therefore behaves the same
 //! in a shard and under tokio. `transport-quic/design/congestion.md` has the design and measurements.
+//!
+//! Limitations on unusual paths:
+//!
+//! - Packets reordered by more than an eighth of the RTT, or by more than 128 packets (8 ms at 160 Mbit/s), count as
+//!   lost.
+//! - Hosts that poll only every 6 to 10 ms lose about 10 % of the throughput.
+//! - After the RTT increases, the link is underused for up to 10 s.
 
 mod ceiling;
 mod controller;

@@ -1,5 +1,7 @@
 //! Transactional offsets (KIP-98, KIP-447). They are staged once their record is durable, and become visible with their
 //! producer's COMMIT marker. Loading and active partitions use the same code.
+//!
+//! A pending transactional offset becomes stable once a plain commit supersedes it, since it can no longer take effect.
 
 use super::coordinator::GroupCoordinator;
 use super::ids::GroupId;

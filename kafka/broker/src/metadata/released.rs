@@ -1,5 +1,19 @@
-//! The metadata log of format 1, as the first release wrote it. It is read once, to be converted, and then gets a [`fence`]. The
-//! layout is stated in `kafka/broker/METADATA.md`.
+//! The metadata log of format 1, as the first release wrote it. It is read once, to be converted, and then gets a [`fence`].
+//!
+//! Integers are big-endian. `text` is a 32-bit length and UTF-8 bytes, `brokers` is a 32-bit count and 32-bit broker
+//! ids, and `id` is 16 bytes. A record is three bytes (1, the type, 0) followed by its fields:
+//!
+//! | Type | Name | Fields |
+//! |---|---|---|
+//! | 1 | ClusterId | `text`: 22 characters of URL-safe base64 |
+//! | 2 | Topic | `text` name, `id` |
+//! | 3 | Partition | Topic `id`, i32 partition, i32 leader or -1, i32 leader epoch, `brokers` replicas, `brokers` ISR. Adds the topic's next partition or updates one |
+//! | 4 | RemoveTopic | `id`. Also removes its partitions and configuration. The id is kept until its directories are gone |
+//! | 5 | Config | u8 resource type and its identifier (1 broker default: none; 2 broker: i32; 3 topic: `id`; 4 group: `text`; 5 client metrics: `text`), `text` key, u8 has-value flag, `text` value. Without the flag, the value is empty and the key is removed |
+//! | 6 | ProducerIds | i64: lower ids are allocated or will never be used |
+//!
+//! A snapshot (`.rsnap`) is a sequence of these records, each with a 32-bit length prefix. It is used only if the log
+//! below it is corrupt, since the log also records topic deletions.
 
 use super::MetadataImage;
 use super::batches::NO_TIMESTAMP;

@@ -1,5 +1,9 @@
 //! The transaction coordinator as its shard sees it: checks against the metadata, the routing of markers, and the [`Coordinator`]
 //! interface.
+//!
+//! After taking a partition over from a running Kafka broker, the coordinator makes producers wait 1 s. Otherwise a
+//! Kafka broker with stale metadata would fail their commits with `INVALID_TXN_STATE`. Between two Kafka brokers that
+//! can still happen, as in any restart; nothing is committed then.
 
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::TAKEOVER_GRACE_MS;

@@ -6,6 +6,17 @@
 //! | The first release's log is fenced | Older releases refuse to start, and the next start begins again |
 //! | A marker file records the log's location and our first offset | The next start does the last step |
 //! | The segment is renamed to its final name | The log is complete |
+//!
+//! | `__cluster_metadata-0` contains | Ringlog's log |
+//! |---|---|
+//! | Nothing | Starts there, at offset 0 in epoch 1 |
+//! | This node's single-node Kafka log | Continues it in the next epoch, with records that bring it to the state Ringlog serves |
+//! | A multi-node cluster's log, or a partly unreadable one | Is kept in `.ringlog/metadata/`, which is laid out as a log directory |
+//!
+//! Appending to one replica of a cluster's log would be unsafe: its higher epoch would win the next election and impose
+//! this node's changes on the others. The separate location is therefore also used if the configuration names other
+//! controllers. The same applies if Kafka's log belongs elsewhere, in `metadata.log.dir` or a later entry of
+//! `log.dirs`. The location is chosen once.
 
 use super::{
     APART, FILE_BYTES_MAX, FOLDER, MARK, MetadataLog, MetadataLogError, PIECE_BYTES, PRIVATE, at, list, released,

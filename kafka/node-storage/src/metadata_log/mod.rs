@@ -1,6 +1,16 @@
 //! The life of a private metadata log, that of a node without a controller listener. [`begin`] creates it in place of a format step,
 //! [`released`] reads the log of release f56da71, [`share`] opens it to other nodes, and [`rebuild`] replaces a damaged one.
 //! [`quorum_log`](crate::quorum_log) reads and writes it; `kafka/broker/METADATA.md` has the layout.
+//!
+//! Release 19c43844 wrote the same records through the engine. The first startup copies the durable offset from the
+//! engine's checkpoint to `metadata-flushed`, removes the engine's files from the directory, and truncates the
+//! preallocated end. Each step can be repeated after a crash.
+//!
+//! In a log that Kafka began, its feature levels are in force and are advertised; that release ignored all but
+//! `transaction.version`. Change them with `kafka-features`.
+//!
+//! A private log has no voter address to record, so an upgrade to `kraft.version` 1 writes only a `FeatureLevelRecord`.
+//! Release 19c43844 and nodes with a controller listener ignore it.
 
 pub mod begin;
 pub mod rebuild;

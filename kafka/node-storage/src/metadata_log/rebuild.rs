@@ -6,6 +6,8 @@
 //! | That is renamed to [`REBUILT`] | The node refuses to start, and the command does the remaining steps |
 //! | The old log and its marks move to a `-stray` directory, and new marks are written | The same |
 //! | [`REBUILT`] becomes `__cluster_metadata-0` | The node starts |
+//!
+//! Leader epochs continue 1,000 above the last one written, and producer ids 2³² above the highest one seen.
 
 use super::share::{self, Stage};
 use super::{

@@ -2,6 +2,12 @@
 //!
 //! Voters change one at a time, so that the majorities of two successive voter sets always overlap. A voter set takes
 //! effect when it is appended, not when it is committed.
+//!
+//! A voter is not removed on request while it and an observer with its id are both fetching.
+//! An updated endpoint must respond before it enters the voter set. A new voter cannot reuse another's directory id.
+//!
+//! A voter without records votes only for a candidate without any (`election`). So a voter is removed only if a
+//! majority of the remaining voters has records.
 
 use protocol::ErrorCode;
 use protocol::messages::update_raft_voter::CurrentLeader;

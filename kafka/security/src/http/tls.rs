@@ -1,4 +1,8 @@
 //! TLS for ureq with Ringlog's [`Verifier`](crate::tls::Verifier). ureq's own connector takes root certificates, but no verifier.
+//!
+//! For an `https:` URL, the JAAS options `ssl.truststore.*`, `ssl.keystore.*` (for mTLS), `ssl.cipher.suites` and
+//! `ssl.enabled.protocols` configure the connection to the provider. A listener warns of `ssl.*` options that have no
+//! effect. The hostname is always verified.
 
 use crate::tls::Stores;
 use crate::tls::config::{self, NAME_CHECK, PROTOCOLS, SUITES};

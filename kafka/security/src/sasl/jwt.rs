@@ -4,6 +4,8 @@
 //!
 //! aws-lc verifies signatures and serde_json parses. The `jsonwebtoken` crate (12.0) would replace little more than [`verify`]: it lacks
 //! ES512, key selection and Kafka's `iat` rules, accepts most duplicate claims and a list as issuer, and reads the system clock.
+//!
+//! A token with a duplicate header or claim name is rejected.
 
 use crate::http::{Endpoint, TlsConnector};
 use crate::settings::{Keys, SettingError};

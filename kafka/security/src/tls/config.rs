@@ -1,5 +1,8 @@
 //! The server and client configurations for TLS over TCP. Both can be replaced at runtime; open connections keep the
 //! configuration that they started with.
+//!
+//! If a keystore and a truststore are replaced together and the keystore is rejected, the new truststore still takes
+//! effect.
 
 use super::session::{ClientSession, ServerSession};
 use super::verifier::explain;

@@ -1,4 +1,6 @@
 //! Finds the sections that continue a partition's extents, for a restore.
+//!
+//! After two unclean elections in a row, a footer that lands late can leave a gap, which the next extent closes.
 
 use super::{Footer, Newest, Progress, Run, Writer};
 use crate::format::Span;

@@ -1,5 +1,12 @@
 //! The backup journal as values. Each shard writes one object per interval, with the committed batches that no extent has
 //! yet. `BACKUP.md` explains the design; the service reads and writes the objects.
+//!
+//! | Term | Meaning |
+//! |---|---|
+//! | Stream | The objects that one shard writes while its process runs. Each has a new key, so a write that lands late replaces nothing |
+//! | Progress | A footer's entry for one partition: its log start offset, its tiered end and its runs |
+//! | Run | Offsets that one leader has journaled. A restore takes them from that leader's sections alone, and so skips diverged records |
+//! | Journaled end | The end of the last run, or else the tiered end. ListOffsets returns it for the timestamp -7001 |
 
 mod coverage;
 mod index;

@@ -7,6 +7,10 @@
 //!  footers     ... ──► base ──► reaches the checkpoint ──► reaches the log end after the time
 //!  the log     start ═══════════════════════════════════════════════╡ last batch before the time
 //! ```
+//!
+//! A restore reads the footers within an hour of the point, so clocks may differ by that much. The start offsets of a
+//! point are read before it is taken. If records that were deleted in between have expired since, the log begins after
+//! them.
 
 use super::Bounds;
 use super::extents::{Moment, Pool};

@@ -1,4 +1,10 @@
 //! Every deletion of a partition's objects: garbage, orphans, and deleted topics.
+//!
+//! The *sweep* deletes only what no write can still commit: unlisted objects of earlier epochs, and uploads that this
+//! service gave up. It runs after a successful write, which makes the condition of every earlier write fail.
+//!
+//! A deleted topic leaves one manifest of 83 bytes per partition for good. An upload that lands after the deletion may
+//! stay too, and can be deleted by hand.
 
 use super::Inner;
 use super::load::{ReadError, Stored};

@@ -2,6 +2,15 @@
 //!
 //! Every write begins by reading the head, and is conditional on it. So the service keeps no state, and a write with an
 //! unknown outcome can simply be repeated.
+//!
+//! | The head | The controller |
+//! |---|---|
+//! | Does not exist, and the backup is not running yet | Creates it, and only then lets the brokers upload |
+//! | Does not exist any more | Reports that, since the records are probably gone too. Disabling and enabling the backup begins a new one |
+//! | Is corrupt | Continues from the newest restore point of the window, as a restore does. That loses a claim, except in the tiered manifests |
+//! | Has another backup id | Writes nothing, and reports that. The id is random and lives in the metadata, so a wiped cluster with the same cluster id lacks it |
+//! | Has a later controller epoch | Writes nothing |
+//! | Is claimed by a restore | Suspends the backup, total retention of tiered topics and the purge of deleted ones, until the claim is released |
 
 use super::calls::ATTEMPTS;
 use super::{Inner, Service};

@@ -1,4 +1,6 @@
 //! Makes sure that the old cluster has stopped, and takes its backup over.
+//!
+//! A restore cannot see old brokers that are idle or down. The claimed manifests stop them once they write.
 
 use super::contents::Contents;
 use super::source::Source;

@@ -5,6 +5,15 @@
 //! ```
 //!
 //! A [drill](super::drill) has no claim.
+//!
+//! | Step | How |
+//! |---|---|
+//! | Claim | It checks that the old cluster has stopped writing. Then it writes its claim into the head, and the highest leader epoch into the tiered manifests. Nothing else of the old backup ever changes |
+//! | Begin | The controller checks that the cluster is empty, and raises its generation. Clients get retriable errors |
+//! | Topics | They keep their ids. A tiered topic inherits the old extents, and never deletes them |
+//! | Records | Batches keep their offsets, leader epochs and producer ids. Logs are restored to their journaled ends, so a plain consumer repeats input and never skips any |
+//! | Cut | The revocations are appended, and then the group offsets committed. From here on, a rerun needs an unchanged backup |
+//! | Finish | ACLs, users, quotas and tokens are added. Retention and compaction wait for `cluster recover --finish` |
 
 use super::claim::{IfInUse, claim, claim_manifests};
 use super::contents::Contents;

@@ -2,6 +2,8 @@
 //!
 //! The cluster does the work: it suspends the window, and replaces the objects that deleted records share with others. The
 //! command lists those objects first, and then waits until the bucket no longer has them.
+//!
+//! A purge deletes a tiered extent only as a whole, and one that is set aside only with its topic.
 
 use super::contents::{is_tiered, remote_partitions};
 use super::source::Source;

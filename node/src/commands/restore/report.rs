@@ -1,4 +1,7 @@
 //! Prints what a backup holds, and what a restore has lost.
+//!
+//! `--accept-loss` aborts the transactions that are open at a missing extent. Inherited extents are not read, so only
+//! `--topic` finds a corrupt one.
 
 use super::contents::Contents;
 use super::source::exact_time;

@@ -1,4 +1,6 @@
 //! Soft and hard deletion. A soft-deleted version keeps its id readable; a hard delete must follow one, and writes tombstones.
+//!
+//! A soft-deleted schema prevents the hard delete of its references, because its id can still be read.
 
 use super::{Decision, require_writable, settings};
 use crate::error::{Code, Error, Result};

@@ -1,4 +1,7 @@
 //! Configs and modes. A scope is a subject, a context, or empty for the global setting.
+//!
+//! A context exists while it has subjects. No `CONTEXT` record is written. Deleting an empty context removes its config
+//! and mode, and returns 200.
 
 use super::{Decision, require_writable};
 use crate::error::{Code, Error, Result};

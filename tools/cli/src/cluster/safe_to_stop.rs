@@ -1,4 +1,8 @@
 //! `ringlog cluster safe-to-stop`: whether the cluster stays fully available without a node, as an exit code.
+//!
+//! It fails if a partition would be offline or under min ISR, if the quorum would lose its majority, if a node that
+//! shares partitions has a damaged replica, or if the user may not describe one of the node's topics. With fewer than
+//! three voters, no voter ever passes it.
 
 use super::{POLL, require_node};
 use crate::failure::{Failure, Outcome};

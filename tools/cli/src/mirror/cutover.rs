@@ -1,4 +1,7 @@
 //! `ringlog mirror cutover`: waits until the copies have caught up, and turns them into regular, writable topics.
+//!
+//! The cutover waits for zero lag, no open transactions, empty groups and 5 s without writes. Then it copies the group
+//! offsets once more.
 
 use super::progress::{self, DIVERGED, Row};
 use super::topics::{self, MirrorState, Snapshot};

@@ -1,4 +1,7 @@
 //! Mirrors committed offsets and share groups' start offsets. Records keep their offsets, so these need no translation.
+//!
+//! An offset that is committed on the target is kept if it is higher and has a leader epoch. A share group gets only
+//! its start offsets.
 
 use super::{Place, Sides};
 use crate::client::Error;

@@ -1,5 +1,7 @@
 //! Mirrors a tiered topic into a target whose disks are smaller than its history: the settings that the copy needs, and
 //! the backpressure that keeps the mirror from outrunning the target's uploads.
+//!
+//! If the target has a bucket, the copy of a tiered topic is tiered too, and the mirror waits for its uploads.
 
 use client::admin::configs::resource::{Entry, Source};
 use std::collections::VecDeque;

@@ -1,4 +1,7 @@
 //! Selects the topics to mirror, and keeps the partition count and configs of their copies in line with the source.
+//!
+//! As in Kafka 4, producer timestamps may be at most an hour ahead unless `message.timestamp.after.max.ms` is set.
+//! Older Kafka versions had no limit.
 
 use super::{Sides, tiering};
 use crate::client::{Client, Cluster, Error, Topics};

@@ -4,6 +4,8 @@
 //! A caller has a bearer token, never a cookie, so a cross-site page cannot act on their behalf. With authentication
 //! the token identifies one of the `sessions`. Without it, anyone on loopback can read, and changes need the process's
 //! token. With `admin.token`, reading needs that token too, and works from any address.
+//!
+//! Cross-origin requests are rejected. Without logins or `admin.token`, so is any host name other than `localhost`.
 
 mod access;
 mod api;

@@ -2,6 +2,11 @@
 //!
 //! A password goes to the brokers with every request. A certificate or a token is verified here with every request, and
 //! the node then connects on the user's behalf, with the browser's address.
+//!
+//! - A password is checked at the listener's advertised address, so the node must be able to reach it.
+//! - For a certificate, a token, or a remote user with a host-specific ACL, the node sends an empty Envelope with the
+//!   user's principal and the browser's address to the inter-broker listener. Brokers accept it only from a member of
+//!   `super.users`.
 
 use super::{Caller, bearer};
 use crate::http::Request;

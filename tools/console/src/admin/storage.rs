@@ -1,5 +1,7 @@
 //! The routes that are based on DescribeLogDirs: disk usage, topic sizes with their tiers, and the progress of
 //! reassignments.
+//!
+//! A topic's size counts the largest replica of each partition, and its message count is the offset range.
 
 use super::Caller;
 use client::admin::log_dirs::{self, LogDir};

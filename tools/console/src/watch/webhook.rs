@@ -1,5 +1,8 @@
 //! Posts changes of a group's status to a webhook. A change that could not be posted is retried, with the status at
 //! that later time.
+//!
+//! WARN is sent once the window is full. A failed POST is retried after 5 to 20 s with the current status. Groups that
+//! are not OK are reported again after a restart or coordinator change.
 
 use super::round::OFFSETS_TOPIC;
 use super::{Group, View};

@@ -1,5 +1,9 @@
 //! Derives a topology's tasks, and the partition counts of its internal topics, from the existing topics. This is a
 //! pure function with the results of Kafka's `InternalTopicManager`, in O(n log n) of the topology's size.
+//!
+//! A fixed partition count of a repartition topic affects only the topics that are copartitioned with it. Kafka also
+//! applies it to joins of other repartition topics, so after a return to Kafka it reports status 2 if Ringlog created
+//! those with another count.
 
 use super::status::{Status, StatusCode, summarize};
 use super::topology::{Subtopology, Topology};

@@ -3,6 +3,9 @@
 //! A copy's metadata says that the [history](tiering::history) is its own, so that proves nothing. A process is *confirmed*
 //! once the bucket has accepted a token that was drawn after the process started. Until then it only serves reads below
 //! its local logs, whose records every history shares.
+//!
+//! A snapshot of a running cluster has the current tokens, so an unconfirmed broker first watches the history object for
+//! two intervals, unless the last write came from the same boot and log directory.
 
 use super::health::BucketFailure;
 use crate::metadata::MetadataImage;

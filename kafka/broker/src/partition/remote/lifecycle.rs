@@ -1,4 +1,7 @@
 //! Gives a replica its remote tier when it opens or when tiering is enabled, and takes it away again.
+//!
+//! Without the private topic setting `ringlog.tiered`, `remote.storage.enable=true` has no effect, so a value that
+//! Kafka stored holds no segment back. Setting it again enables tiering.
 
 use super::Tiering;
 use super::file::StateFile;

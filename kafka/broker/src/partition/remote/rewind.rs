@@ -8,6 +8,10 @@
 //! The records that it copies again have the same leader epochs, but a failover may have revoked their transactions, and an extent's
 //! list of aborted transactions cannot change. So the manifest is *aligned* with the restarted log before the observer fetches, and a
 //! revocation of uploaded records truncates the log to the first of them.
+//!
+//! If the primary has uploaded a transaction that a failover then revokes, the failback copies the partition again from
+//! there, and waits for the bucket to do so. A topic that was only backed up keeps that extent, which lists the
+//! transaction as committed if tiering is enabled later.
 
 use super::epochs::epoch_at;
 use super::restart::{LogPosition, Restart};

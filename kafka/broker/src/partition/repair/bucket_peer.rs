@@ -1,5 +1,10 @@
 //! The bucket as one more peer of a repair pass. Storage verifies its batches as it does a broker's: by their leader epochs,
 //! or by the checksum of the segment's headers.
+//!
+//! - A compacted log takes only identical batches, because the bucket may have values whose tombstones are gone. Its
+//!   missing segments need `restore --topic`.
+//! - If the bucket has only some of the missing oldest segments, consumers skip all, and the partition stays damaged
+//!   until `skip-corrupt`.
 
 use super::Repairs;
 use super::bucket::Reader;

@@ -6,6 +6,8 @@
 //! or when all other replicas and the backup have responded that they do not have them. So
 //! missing files never raise the backup's log start offset. For a tiered log, the manifest decides that
 //! (`remote/verify.rs`).
+//!
+//! While a leader waits for its missing oldest segments, a new replica cannot join.
 
 use crate::io::Offset;
 use crate::partition::replica::Partition;

@@ -19,6 +19,13 @@
 //! [`salvage`] and [`inspection`] give up records that no replica can supply. [`source_check`], [`reassignment`] and
 //! [`peer_compaction`] keep the records that a later repair may need. After an unclean election, [`catch_up`] takes the end of
 //! the log from the bucket.
+//!
+//! Limitations:
+//!
+//! - If one of only two replicas has lost its newest segment and the other has a torn write, the partition can stay
+//!   offline until an unclean election.
+//! - If two damaged replicas cannot verify each other's batches and there is no third, neither is repaired until the
+//!   records are deleted.
 
 mod bucket;
 mod bucket_peer;

@@ -1,5 +1,10 @@
 //! Runs repair passes. In a pass, storage scans the damaged segments and requests each unreadable range. This module fetches the range
 //! from a peer, checks that the batches are safe to use, and supplies them to storage.
+//!
+//! - A peer may be stale, so leader epochs must prove that each batch is the lost one
+//!   (`engine/src/log/maintenance/repair/fetch.rs`).
+//! - If the others have compacted the range differently, or run Kafka or a release before 0.3, the whole replica is
+//!   copied again.
 
 use super::bucket::Reader;
 use super::{FetchPurpose, RepairFetch, Repairs, isr_can_spare};

@@ -4,6 +4,13 @@
 //! would come back. So a pass removes a tombstone or a transaction marker only once every replica has compacted past it.
 //!
 //! The leader's response also says how far its backup is. Any replica may become the leader, so none compacts beyond that.
+//!
+//! To avoid missing a tombstone, a compacted replica is copied again in full if the leader has compacted past its end
+//! and its newest record is older than `delete.retention.ms` minus `message.timestamp.after.max.ms` (at least an hour).
+//! A leader change restarts the copy, and a copy from Kafka must finish within `delete.retention.ms`.
+//!
+//! Kafka and releases before 0.3 remove tombstones without waiting for the other replicas. Until every replica has
+//! compacted again after an upgrade, a repair can bring such a key back.
 
 use super::{FetchPurpose, RepairFetch, Repairs, ShardRepairs};
 use crate::io::Offset;

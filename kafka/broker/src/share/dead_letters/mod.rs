@@ -2,6 +2,10 @@
 //!
 //! The share partition stores such an offset as archiving first, so a new leader writes it again: at least once. As in Kafka, an
 //! offset is archived without its record if the topic is misconfigured or stays unavailable.
+//!
+//! - A record that retention, compaction or DeleteRecords has already removed gets no dead letter.
+//! - The key and value are left out if the original is unreadable, or exceeds the dead-letter topic's
+//!   `max.message.bytes`.
 
 mod batch;
 mod target;

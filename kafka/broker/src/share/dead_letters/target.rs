@@ -1,4 +1,7 @@
 //! Where a share partition's dead letters go. The checks keep a group's configuration from making brokers write to arbitrary topics.
+//!
+//! A name that is illegal for a topic or begins with `__` is refused with `INVALID_CONFIG`. Kafka 4.4.0 refuses only
+//! the latter.
 
 use crate::PartitionKey;
 use crate::config::value::boolean;

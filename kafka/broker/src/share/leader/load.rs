@@ -9,6 +9,15 @@
 //!
 //! The last leader has delivered only records of its own epoch or an earlier one, so the log has diverged if a later epoch begins
 //! within the state. A read overwrites the last leader's epoch, and does not return it. It therefore comes last.
+//!
+//! | Evidence | The state is rewound to |
+//! |---|---|
+//! | The log has a leader epoch that is later than the state's and begins within it | The start of that epoch |
+//! | The state ends after the log | The log end offset |
+//!
+//! The first check needs an exact leader epoch in the state, which only a cluster without Kafka brokers stores.
+//! Otherwise, and between an offset reset and the next fetch, only the second check applies. It misses the new records
+//! that precede the group's next fetch. A second unclean election, back to the first leader, can escape both checks.
 
 use crate::share_state::{Operation, ShareKey, ShareState, StateBatch};
 use protocol::ErrorCode;

@@ -1,5 +1,14 @@
 //! The use of tiered storage: the settings of tiered topics, a consumer that reads their history, and an administrator
 //! who enables and disables it. `audit` checks the bucket at the end.
+//!
+//! Tiered runs check that:
+//!
+//! - a manifest lists only existing objects and follows its predecessor, and each replica has locally what the manifest
+//!   lacks;
+//! - after the faults, uploads catch up, both tiers shrink to their retention, and an idle cluster makes no call;
+//! - a second cluster that starts from copies of all disks changes nothing in the bucket;
+//! - with `backup`, a restore at the latest or an earlier time has every record that was committed and not yet deleted
+//!   at its restore point, with whole transactions.
 
 mod audit;
 

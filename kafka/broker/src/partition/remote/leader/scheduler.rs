@@ -3,6 +3,9 @@
 //! Every request, and every extent from its first read on, needs a [`Permit`]. Partitions queue for one, so that they
 //! take turns within the memory budget and the copy quota. During an outage there is only one permit, and a pause after
 //! each failure. The requests and disk reads that are wasted then do not depend on the number of partitions.
+//!
+//! The copy quota limits the average rate; each extent is sent at full speed. `retention.bytes` may keep one segment
+//! more.
 
 use crate::memory::{Charge, Pool};
 use crate::partition::PartitionKey;

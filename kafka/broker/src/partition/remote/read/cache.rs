@@ -2,6 +2,9 @@
 //!
 //! The cache does not track individual readers. The state of a sequential reader, its read-ahead window, is passed on
 //! from block to block.
+//!
+//! The block cache can exceed its limit by a batch above 1 MiB, and by evicted blocks that unsent responses still refer
+//! to.
 
 use super::block::{CachedBlock, Selection, Taken};
 use super::slot::{Content, Eviction, Slot, Usage, Wait, charge};

@@ -1,4 +1,6 @@
 //! The part of ListOffsets that concerns the remote tier. It precedes the local log, so it is searched first.
+//!
+//! ListOffsets -5 and -6 come from the summary, so they may be too low on a new leader.
 
 use super::{Purpose, TierReads};
 use crate::io::Offset;

@@ -3,6 +3,9 @@
 //! A fetch reads only from the [`cache`]. After a miss it waits for the download as for a disk read, but only for a limited time.
 //! After that it is delayed as if the partition had no records, and the block wakes it.
 //! This module connects the cache to fetches, to the quota and to the tiering service.
+//!
+//! A fetch that waits for a download can be empty below the high watermark. Tools therefore use
+//! `Client::fetch_existing`.
 
 mod block;
 mod cache;

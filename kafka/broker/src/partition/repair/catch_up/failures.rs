@@ -1,4 +1,7 @@
 //! Decides when a catch-up is abandoned, so that the bucket cannot keep a partition offline.
+//!
+//! After an abandoned catch-up and a restart, the damaged end of an only replica can be filled with the records from
+//! before the unclean election.
 
 /// The time from the first of consecutive failures until one of them is final.
 const FAILING_MS_MAX: u64 = 30_000;

@@ -12,6 +12,9 @@
 //! Meanwhile it serves no client and no follower, and uploads nothing. It also stays RECOVERING in the metadata, so the catch-up
 //! continues after a crash. Batches keep their offsets and leader epochs, so other replicas find the same divergence as with the
 //! lost leader. A tiered log does not copy its extents, but restarts at their end.
+//!
+//! A directory that is lost with a crash, within 5 s of its first record, looks like a partition that was never
+//! written. It accepts producers at once, and only `restore --at` has the old records.
 
 mod compare;
 mod failures;

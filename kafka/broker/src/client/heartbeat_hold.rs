@@ -18,18 +18,20 @@ pub enum HeartbeatHold {
     Classic,
     /// Both the classic and the consumer protocol: the client sends everything but the next heartbeat at once, even a
     /// leave.
-    ClassicAndConsumer,
+    Both,
 }
 
 impl HeartbeatHold {
+    pub(crate) fn covers_consumer_protocol(self) -> bool {
+        self == HeartbeatHold::Both
+    }
+
     /// The tolerance of the client software with this name and version (KIP-511).
     pub(crate) fn of(software: &str, version: &str) -> HeartbeatHold {
         let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map_while(|number| number.parse::<u32>().ok());
         match (software, numbers.next(), numbers.next()) {
             // Up to 3.7 a member of the consumer protocol cannot leave while a heartbeat is under way.
-            ("apache-kafka-java", Some(3), Some(8..)) | ("apache-kafka-java", Some(4), _) => {
-                HeartbeatHold::ClassicAndConsumer
-            }
+            ("apache-kafka-java", Some(3), Some(8..)) | ("apache-kafka-java", Some(4), _) => HeartbeatHold::Both,
             // Other vendors number their releases differently.
             ("apache-kafka-java", ..) => HeartbeatHold::Classic,
             _ => HeartbeatHold::None,
@@ -62,9 +64,9 @@ mod tests {
     #[test]
     fn only_clients_that_hold_nothing_back_wait() {
         for (software, version, heartbeat_hold) in [
-            ("apache-kafka-java", "4.3.1", HeartbeatHold::ClassicAndConsumer),
-            ("apache-kafka-java", "3.8.0", HeartbeatHold::ClassicAndConsumer),
-            ("apache-kafka-java", "3.10.0-SNAPSHOT", HeartbeatHold::ClassicAndConsumer),
+            ("apache-kafka-java", "4.3.1", HeartbeatHold::Both),
+            ("apache-kafka-java", "3.8.0", HeartbeatHold::Both),
+            ("apache-kafka-java", "3.10.0-SNAPSHOT", HeartbeatHold::Both),
             ("apache-kafka-java", "3.7.2", HeartbeatHold::Classic),
             ("apache-kafka-java", "2.4.0", HeartbeatHold::Classic),
             ("apache-kafka-java", "7.7.1-ccs", HeartbeatHold::Classic),

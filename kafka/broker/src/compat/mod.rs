@@ -25,13 +25,6 @@ impl<S: Storage> crate::Broker<S> {
     }
 }
 
-impl crate::client::HeartbeatHold {
-    #[doc(hidden)]
-    #[deprecated(note = "use `ClassicAndConsumer`")]
-    #[expect(non_upper_case_globals, reason = "it stands in for a variant")]
-    pub const Both: Self = Self::ClassicAndConsumer;
-}
-
 pub(crate) mod in_log_dirs {
     pub use crate::log_dirs::{PartitionFilter as Wanted, PreferredLogDir as DirWish};
 }

@@ -157,7 +157,7 @@ impl GroupCoordinator {
         let ids = [request.group.as_str(), request.member.as_str(), instance, &*request.client_id];
         let limit_ms = self
             .hold_limit_ms(request.heartbeat_hold, &ids)
-            .filter(|_| request.heartbeat_hold == HeartbeatHold::ClassicAndConsumer)?;
+            .filter(|_| request.heartbeat_hold.covers_consumer_protocol())?;
         let session_ms = self.cx.group_config_u64(&request.group, "consumer.session.timeout.ms");
         let state = self.groups.get(&request.group)?.consumer()?;
         state.members.get(&request.member).filter(|member| member.state != MemberState::Unrevoked)?;

@@ -42,7 +42,7 @@ impl Scene {
 }
 
 fn holdable(beat: Beat) -> Beat {
-    Beat(ConsumerHeartbeat { heartbeat_hold: HeartbeatHold::ClassicAndConsumer, ..beat.0 })
+    Beat(ConsumerHeartbeat { heartbeat_hold: HeartbeatHold::Both, ..beat.0 })
 }
 
 /// The members of a stable consumer group, each with a held heartbeat.
@@ -62,7 +62,7 @@ pub(super) fn held_heartbeats_report_a_rebalance_when_it_begins() {
     let mut s = Scene::new();
     let ids = s.stable(3);
     let waiting: Vec<RequestTicket> =
-        ids.iter().map(|id| s.held_heartbeat(id, 1, HeartbeatHold::ClassicAndConsumer).unwrap()).collect();
+        ids.iter().map(|id| s.held_heartbeat(id, 1, HeartbeatHold::Both).unwrap()).collect();
     s.wait(1_000);
     assert!(waiting.iter().all(|ticket| s.is_waiting(*ticket)), "there is nothing to report");
     s.enter(Join::new());
@@ -85,7 +85,7 @@ fn held_heartbeats_report_every_cause_of_a_rebalance() {
         ids.rotate_left(1);
         s.wait(SESSION_MS as u64 - 1_500);
         s.heartbeat(&ids[2], 1).unwrap();
-        let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer).unwrap();
+        let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both).unwrap();
         act(&mut s, &ids);
         assert_eq!(s.heartbeat_reply(ticket), ErrorCode::RebalanceInProgress, "{what}");
     }
@@ -95,10 +95,10 @@ fn held_heartbeats_report_every_cause_of_a_rebalance() {
 fn a_held_heartbeat_reports_the_removal_of_its_member() {
     let mut s = Scene::new();
     let ids = s.stable(2);
-    let ticket = s.held_heartbeat(&ids[1], 1, HeartbeatHold::ClassicAndConsumer).unwrap();
+    let ticket = s.held_heartbeat(&ids[1], 1, HeartbeatHold::Both).unwrap();
     s.leave(&[(&ids[1], None)]).unwrap();
     assert_eq!(s.heartbeat_reply(ticket), ErrorCode::UnknownMemberId);
-    let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer);
+    let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both);
     assert_eq!(ticket, Err(ErrorCode::RebalanceInProgress), "no heartbeat is held in the join phase");
 }
 
@@ -106,7 +106,7 @@ fn a_held_heartbeat_reports_the_removal_of_its_member() {
 fn a_hold_can_end_without_a_group_change() {
     let mut s = Scene::new();
     let ids = s.stable(2);
-    let hold = |s: &mut Scene| s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer).unwrap();
+    let hold = |s: &mut Scene| s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both).unwrap();
 
     // The hold times out after a third of the session, which here is less than `group.heartbeat.hold.ms`.
     let ticket = hold(&mut s);
@@ -129,12 +129,12 @@ fn a_hold_can_end_without_a_group_change() {
     s.coordinator.end_all_holds(s.now);
     s.pump();
     assert_eq!(s.heartbeat_reply(next), ErrorCode::None);
-    assert_eq!(s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer), Err(ErrorCode::None));
+    assert_eq!(s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both), Err(ErrorCode::None));
 
     // The group's partition is unloaded.
     let mut s = Scene::new();
     let ids = s.stable(1);
-    let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer).unwrap();
+    let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both).unwrap();
     s.coordinator.unload(s.now, 0);
     s.pump();
     assert_eq!(s.heartbeat_reply(ticket), ErrorCode::NotCoordinator);
@@ -144,7 +144,7 @@ fn a_hold_can_end_without_a_group_change() {
 fn a_held_heartbeat_is_completed_when_its_partition_is_loaded_again() {
     let mut s = Scene::new();
     let ids = s.stable(1);
-    let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer).unwrap();
+    let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both).unwrap();
 
     // No output is polled in between, so the heartbeat is checked only once the load has begun.
     s.coordinator.unload(s.now, 0);
@@ -161,10 +161,10 @@ fn some_clients_are_never_held() {
     assert_eq!(s.held_heartbeat(&ids[0], 1, HeartbeatHold::None), Err(ErrorCode::None), "an unknown client");
 
     // A client that disconnected during a hold may have a shorter request timeout.
-    let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer).unwrap();
+    let ticket = s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both).unwrap();
     s.end(ticket, HoldEndReason::Closed);
     s.heartbeat_reply(ticket);
-    assert_eq!(s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer), Err(ErrorCode::None));
+    assert_eq!(s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both), Err(ErrorCode::None));
     for (join, what) in [
         (Join::new().instance("i"), "a static member"),
         (Join::new().protocols(&[("stream", b"")]), "a member of Kafka Streams"),
@@ -176,7 +176,7 @@ fn some_clients_are_never_held() {
         s.synced(ticket);
         let request = HeartbeatRequest { group: "g".into(), generation: 1, member: id.as_str().into(), instance: None };
         assert_eq!(s.coordinator.heartbeat(s.now, &request), Ok(()), "{what}");
-        assert_eq!(s.coordinator.hold_ms(&request, HeartbeatHold::ClassicAndConsumer), None, "{what}");
+        assert_eq!(s.coordinator.hold_ms(&request, HeartbeatHold::Both), None, "{what}");
     }
 }
 
@@ -198,7 +198,7 @@ fn a_heartbeat_with_long_ids_is_not_held() {
     let mut s = Scene::new();
     let id = s.join_alone(Join::new().client_id(&long)).member;
     s.sync_now(&id, 1, &[]);
-    assert_eq!(s.held_heartbeat(&id, 1, HeartbeatHold::ClassicAndConsumer), Err(ErrorCode::None));
+    assert_eq!(s.held_heartbeat(&id, 1, HeartbeatHold::Both), Err(ErrorCode::None));
 
     // The first heartbeat stores the new client id, and the second changes nothing.
     let mut s = Scene::with_topics(&[("t", 2)]);
@@ -213,7 +213,7 @@ fn a_heartbeat_with_long_ids_is_not_held() {
 fn a_hold_does_not_extend_a_session() {
     let mut s = Scene::new();
     let ids = s.stable(2);
-    s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer).unwrap();
+    s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both).unwrap();
     s.wait(SESSION_MS as u64 - 1);
     s.heartbeat(&ids[1], 1).unwrap();
     assert_eq!(s.state(), "Stable");
@@ -316,7 +316,7 @@ fn the_first_heartbeat_after_new_partitions_completes_the_held_ones() {
 fn an_upgrade_completes_the_held_heartbeat_of_a_classic_member() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     let id = super::migration::classic(&mut s);
-    let ticket = s.held_heartbeat(&id, 1, HeartbeatHold::ClassicAndConsumer).unwrap();
+    let ticket = s.held_heartbeat(&id, 1, HeartbeatHold::Both).unwrap();
     let mut modern = Client::new("b");
     modern.cycle(&mut s);
     assert_eq!(s.heartbeat_reply(ticket), ErrorCode::RebalanceInProgress);
@@ -328,7 +328,7 @@ fn heartbeats_are_not_held_by_default() {
     let mut s = Scene::new();
     s.coordinator.set_image(Arc::new(MetadataImage::new(Arc::new(settings))));
     let ids = s.stable(1);
-    assert_eq!(s.held_heartbeat(&ids[0], 1, HeartbeatHold::ClassicAndConsumer), Err(ErrorCode::None));
+    assert_eq!(s.held_heartbeat(&ids[0], 1, HeartbeatHold::Both), Err(ErrorCode::None));
 }
 
 #[test]

@@ -22,6 +22,10 @@ pub enum HeartbeatHold {
 }
 
 impl HeartbeatHold {
+    pub(crate) fn covers_consumer_protocol(self) -> bool {
+        self == HeartbeatHold::Both
+    }
+
     /// The tolerance of the client software with this name and version (KIP-511).
     pub(crate) fn of(software: &str, version: &str) -> HeartbeatHold {
         let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map_while(|number| number.parse::<u32>().ok());

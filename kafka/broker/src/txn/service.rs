@@ -1,5 +1,9 @@
 //! The transaction coordinator as its shard sees it: checks against the metadata, the routing of markers, and the [`Coordinator`]
 //! interface.
+//!
+//! After taking a partition over from a running Kafka broker, the coordinator makes producers wait 1 s. Otherwise a
+//! Kafka broker with stale metadata would fail their commits with `INVALID_TXN_STATE`. Between two Kafka brokers that
+//! can still happen, as in any restart; nothing is committed then.
 
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::TAKEOVER_GRACE_MS;
@@ -7,7 +11,7 @@ use super::operation::{TxnOperation, TxnRequest};
 use super::settings::TxnSettings;
 use crate::BrokerSettings;
 use crate::coordinator::Coordinator;
-use crate::group::memory::LongIdBudget;
+use crate::group::memory::OversizedNameBudget;
 use crate::group::offsets::TopicPartition;
 use crate::io::Now;
 use crate::memory::{MemoryLimit, Pool};
@@ -46,8 +50,7 @@ impl Transactions {
     pub(crate) fn new(settings: &BrokerSettings, shards: u16) -> Self {
         let mut coordinator = TxnCoordinator::new(TxnSettings::of(settings));
         coordinator.memory = Pool::new(MemoryLimit::Transactions.of_shard(&settings.statics, shards));
-        // Oversized transactional id strings have a memory budget of their own.
-        coordinator.long_ids = LongIdBudget::for_limit(coordinator.memory.max());
+        coordinator.oversized_names = OversizedNameBudget::for_limit(coordinator.memory.max());
         Transactions {
             coordinator,
             verifications: Vec::new(),
@@ -83,7 +86,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Takes this turn's verification requests, by transaction.
+    /// Takes the pending verification requests, grouped by transaction.
     pub(crate) fn take_verifications(&mut self, image: &MetadataImage) -> impl Iterator<Item = Verifications> + use<> {
         let mut by_transaction: BTreeMap<_, Verifications> = BTreeMap::new();
         for request in std::mem::take(&mut self.verifications) {

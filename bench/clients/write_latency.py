@@ -1,6 +1,6 @@
 """The median latency of acks=all on a slow volume, in units of one device write.
 
-usage: python3 bench/clients/write_latency.py DIRECTORY [--io DRIVER] [--seconds N]
+usage: .cache/venv/bin/python bench/clients/write_latency.py DIRECTORY [--io DRIVER] [--seconds N]
 
 DIRECTORY must be on a volume whose writes take a millisecond or more. With tens of milliseconds, scheduling does not matter.
 Needs `cargo build --release -p node`. Each load has its own one-shard broker, one partition and one connection.
@@ -14,7 +14,6 @@ import queue
 import socket
 import statistics
 import struct
-import subprocess
 import sys
 import tempfile
 import threading
@@ -24,9 +23,9 @@ from typing import NamedTuple
 
 import instructions
 
-sys.path.insert(0, str(instructions.ROOT / "testing" / "clients"))
-import ports  # noqa: E402
+sys.path[:0] = [str(instructions.ROOT / "testing" / "clients"), str(instructions.ROOT / "bench" / "hosts")]
 import raw  # noqa: E402
+import rig  # noqa: E402
 
 RECORD_BYTES = 110
 #: The journal is created after 200 flushes, which take up to three writes each.
@@ -65,18 +64,9 @@ def device_write_seconds(directory: pathlib.Path) -> float:
 @contextlib.contextmanager
 def broker(options: argparse.Namespace) -> Iterator[str]:
     """Yields the address of a broker that has the topic."""
-    address = f"127.0.0.1:{ports.free_port()}"
-    with tempfile.TemporaryDirectory(dir=options.directory) as data:
-        command = [options.ringlog, "start", "--io", options.io, "--shards", "1", "--listen", address, "--data-dir", data]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
-            try:
-                assert process.stdout
-                if not any(line.startswith("ready") for line in process.stdout):
-                    sys.exit(f"the broker did not start: {' '.join(map(str, command))}")
-                instructions.run(options.ringlog, "topics", "create", instructions.TOPIC, "-b", address)
-                yield address
-            finally:
-                process.kill()
+    with rig.directory(options.directory) as data, rig.broker(data, "--shards", 1, binary=options.ringlog, io=options.io) as started:
+        instructions.run(options.ringlog, "topics", "create", instructions.TOPIC, "-b", started.address)
+        yield started.address
 
 
 def latencies(address: str, load: Load, write_seconds: float, seconds: float) -> list[float]:
@@ -111,7 +101,7 @@ def latencies(address: str, load: Load, write_seconds: float, seconds: float) ->
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, usage=argparse.SUPPRESS)
     parser.add_argument("directory", type=pathlib.Path, help="on the volume to measure")
-    parser.add_argument("--ringlog", default=instructions.ROOT / "target/release/ringlog", help="the broker to measure")
+    parser.add_argument("--ringlog", type=pathlib.Path, default=rig.RINGLOG, help="the broker to measure")
     parser.add_argument("--io", default="uring", help="the broker's I/O driver")
     parser.add_argument("--seconds", type=float, default=5, help="the measured time of each load")
     options = parser.parse_args()

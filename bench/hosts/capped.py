@@ -1,6 +1,6 @@
 """Produce throughput on a disk that is capped like a cloud volume, as a share of what fio writes under the same cap.
 
-usage: python3 bench/hosts/capped.py [WORKLOAD...] [--shards 1,8,32] [--io uring,posix] [--docs PAGE.md]
+usage: .cache/venv/bin/python bench/hosts/capped.py [WORKLOAD...] [--shards 1,8,32] [--io uring,posix] [--docs PAGE.md]
 
 It needs root, fio, cgroup v1, `cargo build --release -p node -p bench`, and $TMPDIR on a disk. It exits 1 if a limit is missed.
 """
@@ -83,12 +83,12 @@ def measure(work: Workload, shards: int, driver: str, seconds: int) -> dict[str,
         # The image is in memory, because its own disk's pauses are no part of the cap.
         place = rig.file_system("xfs", 8, pathlib.Path("/dev/shm")) if work.is_on_small_xfs else rig.directory()
         home, cap = stack.enter_context(place), stack.enter_context(rig.DiskCap())
-        disks, args = [home], ["--shards", shards, "--io", driver]
+        disks, args = [home], ["--shards", shards]
         if work.has_journal_device:
             # An image on the first disk would count against that disk's cap too.
             disks.append(stack.enter_context(rig.file_system("ext4", 5, pathlib.Path("/dev/shm"))))
             args += ["--override", f"log.journal.dirs={disks[1]}"]
-        broker = stack.enter_context(rig.broker(home / "data", *args, prefix=cap.prefix))
+        broker = stack.enter_context(rig.broker(home / "data", *args, prefix=cap.prefix, io=driver))
         if work.has_journal_device:
             rig.run(broker.binary, "kafka-features", "--bootstrap-server", broker.address, "upgrade", "--feature", "ringlog.version=2")
 
@@ -102,9 +102,7 @@ def measure(work: Workload, shards: int, driver: str, seconds: int) -> dict[str,
         for disk in disks:
             cap.limit(disk, int(BYTES_PER_S * work.cap_share), int(WRITES_PER_S * work.cap_share))
         if work.is_restarted:
-            broker.process.kill()
-            broker.process.wait()
-            broker = stack.enter_context(rig.broker(home / "data", *args, prefix=cap.prefix))
+            broker.kill_and_restart()
         for disk in disks:
             stack.callback(cap.limit, disk, 0, 0)
         # The journal and the segments' preallocation grow for longer with more partitions.

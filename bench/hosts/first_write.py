@@ -1,6 +1,6 @@
 """What a partition's first write costs on a capped disk, with and without its creation in the journal.
 
-usage: python3 bench/hosts/first_write.py
+usage: .cache/venv/bin/python bench/hosts/first_write.py
 
 It needs root, cgroup v1, `cargo build --release -p node -p bench`, and $TMPDIR on a disk. The journal exists before the load begins, and
 the load ends before it has reached every partition, so nearly every request is a first write.

@@ -21,6 +21,7 @@ import rig
 sys.path.insert(0, str(rig.ROOT / "testing" / "clients"))
 import claims  # noqa: E402
 import raw  # noqa: E402
+import servers  # noqa: E402
 from claims import Client, Request, batch, code_at, commit, compact, fetch, init, join, produce  # noqa: E402
 
 LIMIT_BYTES = 1 << 30
@@ -181,7 +182,7 @@ class Run:
 def measure(entries: str, shards: int) -> None:
     print(f"\n| Load with {entries} entries | Accepted | Error | Charged, MiB | Resident, MiB | Peak, MiB |\n|---|--:|--:|--:|--:|--:|")
     # Only the node of a cluster gives sessions to other nodes.
-    args = ["--controller", f"127.0.0.1:{rig.free_port()}", "--shards", shards]
+    args = ["--controller", f"127.0.0.1:{servers.free_port()}", "--shards", shards]
     args += [word for key, value in SETTINGS.items() for word in ("--override", f"{key}={value}")]
     with memory_cap() as cap, rig.directory() as data:
         try:

@@ -1,22 +1,26 @@
-"""Brokers, disks and loads for the benchmarks of this directory. Everything is temporary, and on loopback."""
+"""Brokers, disks and loads for the benchmarks of this directory. Everything is temporary, and on loopback.
+
+The client suite's launcher starts the brokers. Importing this module puts that suite's modules on the path.
+"""
 import contextlib
-import dataclasses
 import json
 import os
 import pathlib
 import re
-import socket
 import subprocess
+import sys
 import tempfile
 import time
 import urllib.request
 from collections.abc import Iterator, Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-RINGLOG = pathlib.Path(os.environ.get("RINGLOG_BIN", ROOT / "target" / "release" / "ringlog"))
+sys.path.insert(0, str(ROOT / "testing" / "clients"))
+import servers  # noqa: E402
+
+RINGLOG = pathlib.Path(servers.BINARY)
 BENCH = pathlib.Path(os.environ.get("BENCH_BIN", ROOT / "target" / "release" / "bench"))
 TOPIC = "bench"
-START_SECONDS = 60
 
 
 def run(*command: object, seconds: float = 120) -> str:
@@ -24,11 +28,6 @@ def run(*command: object, seconds: float = 120) -> str:
     if done.returncode:
         raise RuntimeError(f"{command[0]} failed: {done.stdout}{done.stderr}")
     return done.stdout
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return int(server.getsockname()[1])
 
 
 @contextlib.contextmanager
@@ -103,12 +102,61 @@ class DiskCap:
         return f"{os.major(number)}:{os.minor(number)}"
 
 
-@dataclasses.dataclass
-class Broker:
-    binary: pathlib.Path
-    process: "subprocess.Popen[bytes]"
-    address: str
-    metrics_port: int
+def status(pid: int, key: str) -> int:
+    """A number from /proc/PID/status."""
+    found = re.search(rf"^{key}:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)
+    assert found, key
+    return int(found[1])
+
+
+def cpu_seconds(pid: int) -> float:
+    """Of all threads, also those that have ended. The clock's id is what clock_getcpuclockid(3) returns."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+@contextlib.contextmanager
+def load(verb: str, address: str, prefix: Sequence[str] = (), **options: object) -> Iterator[dict[str, float]]:
+    """Runs `bench produce` or `bench fetch`. The body starts with the measured window; the result is filled in after both have ended."""
+    command = [*prefix, str(BENCH), verb, "--json", "--bootstrap", address]
+    for name, value in {"topic": TOPIC, **options}.items():
+        command += ["--" + name.replace("_", "-"), *([] if value is True else [str(value)])]
+    result: dict[str, float] = {}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as generator:
+        assert generator.stdout
+        try:
+            if generator.stdout.readline().strip() != "begin":
+                raise RuntimeError("the load ended during its warm-up")
+            yield result
+            result.update(json.loads(generator.stdout.readline())["writes" if verb == "produce" else "reads"])
+        finally:
+            generator.kill()
+
+
+def run_load(verb: str, address: str, prefix: Sequence[str] = (), **options: object) -> dict[str, float]:
+    with load(verb, address, prefix, **options) as result:
+        pass
+    return result
+
+
+class Broker(servers.Ringlog):
+    """A single node with metrics and without the console. `prefix` is a command that executes the rest of its line."""
+
+    def __init__(self, data: pathlib.Path, args: Sequence[object], log: pathlib.Path, binary: pathlib.Path, prefix: Sequence[str], io: str) -> None:
+        self.binary, self.prefix, self.metrics_port, self.chosen_log = binary, prefix, servers.free_port(), log
+        listeners = servers.overrides({"admin.listener": "", "metrics.listener": f"127.0.0.1:{self.metrics_port}"})
+        super().__init__([*listeners, *map(str, args)], data, io=io)
+
+    def program(self) -> list[str]:
+        return [*self.prefix, str(self.binary)]
+
+    def start(self) -> None:
+        # By default the log is beside the data, where it would count against a disk's cap.
+        self.log = self.chosen_log
+        try:
+            super().start()
+        except BaseException:
+            self.kill()
+            raise
 
     def cli(self, *words: object) -> str:
         return run(self.binary, *words, "--bootstrap-server", self.address)
@@ -128,50 +176,24 @@ class Broker:
         return sums
 
     def status(self, key: str) -> int:
-        """A number from /proc/PID/status."""
-        found = re.search(rf"^{key}:\s+(\d+)", pathlib.Path(f"/proc/{self.process.pid}/status").read_text(), re.MULTILINE)
-        assert found, key
-        return int(found[1])
+        return status(self.process.pid, key)
 
     def cpu_seconds(self) -> float:
-        fields = pathlib.Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return cpu_seconds(self.process.pid)
 
-    @contextlib.contextmanager
-    def producing(self, prefix: Sequence[str] = (), **options: object) -> Iterator[dict[str, float]]:
-        """Runs `bench produce`. The body starts with the measured window; the result is filled in after both have ended."""
-        flags = [str(word) for name, value in options.items() for word in ("--" + name.replace("_", "-"), value)]
-        command = [*prefix, str(BENCH), "produce", "--json", "--bootstrap", self.address, "--topic", TOPIC, *flags]
-        result: dict[str, float] = {}
-        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as load:
-            assert load.stdout
-            try:
-                if load.stdout.readline().strip() != "begin":
-                    raise RuntimeError("the load ended during its warm-up")
-                yield result
-                result.update(json.loads(load.stdout.readline())["writes"])
-            finally:
-                load.kill()
+    def producing(self, prefix: Sequence[str] = (), **options: object) -> contextlib.AbstractContextManager[dict[str, float]]:
+        return load("produce", self.address, prefix, **options)
 
     def produce(self, prefix: Sequence[str] = (), **options: object) -> dict[str, float]:
-        with self.producing(prefix, **options) as result:
-            pass
-        return result
+        return run_load("produce", self.address, prefix, **options)
 
 
 @contextlib.contextmanager
-def broker(data: pathlib.Path, *args: object, binary: pathlib.Path = RINGLOG, prefix: Sequence[str] = ()) -> Iterator[Broker]:
+def broker(data: pathlib.Path, *args: object, binary: pathlib.Path = RINGLOG, prefix: Sequence[str] = (), io: str = "auto") -> Iterator[Broker]:
     """A broker that is ready. It is killed afterwards."""
-    address, metrics_port = f"127.0.0.1:{free_port()}", free_port()
-    settings = ["--override", "admin.listener=", "--override", f"metrics.listener=127.0.0.1:{metrics_port}"]
-    command = [*prefix, binary, "--listen", address, "--data-dir", data, *settings, *args]
-    with tempfile.NamedTemporaryFile() as log, subprocess.Popen([str(word) for word in command], stdout=log, stderr=log) as process:
+    with tempfile.NamedTemporaryFile() as log:
+        started = Broker(data, args, pathlib.Path(log.name), binary, prefix, io)
         try:
-            deadline = time.monotonic() + START_SECONDS
-            while "ready:" not in (said := pathlib.Path(log.name).read_text()):
-                if process.poll() is not None or time.monotonic() > deadline:
-                    raise RuntimeError(f"the broker did not start: {said}")
-                time.sleep(0.02)
-            yield Broker(binary, process, address, metrics_port)
+            yield started
         finally:
-            process.kill()
+            started.kill()

@@ -1,6 +1,6 @@
 """What more shards cost: CPU and operations per 100-byte Produce request, threads under load, and idle memory.
 
-usage: python3 bench/hosts/shards.py [--shards 1,2,16,64,128]
+usage: .cache/venv/bin/python bench/hosts/shards.py [--shards 1,2,16,64,128]
 
 It needs root for perf, two cores, and `cargo build --release -p node -p bench`. All shards run on one core and the load on another, so
 the figures are costs and counts, not parallel speed-up. It exits 1 if a limit is missed.
@@ -29,7 +29,7 @@ def device_writes(path: pathlib.Path) -> int:
 
 
 def measure(shards: int, driver: str, seconds: int) -> dict[str, float]:
-    with rig.directory() as home, rig.broker(home / "data", "--shards", shards, "--io", driver, prefix=["taskset", "-c", "0"]) as broker:
+    with rig.directory() as home, rig.broker(home / "data", "--shards", shards, io=driver, prefix=["taskset", "-c", "0"]) as broker:
         time.sleep(0.5)
         idle_mib = broker.status("VmRSS") / 1024
         broker.create_topic(PARTITIONS)

@@ -1,6 +1,6 @@
 """Shows which stalls a host causes by itself, without a broker: in timers, in first touches of memory, and in writes to fresh blocks.
 
-usage: python3 bench/hosts/stalls.py [--seconds 20]
+usage: .cache/venv/bin/python bench/hosts/stalls.py [--seconds 20]
 
 Each probe is an open loop at 97 MB/s in steps of 128 KiB, and latency counts from a step's scheduled time. Writes go to $TMPDIR.
 """

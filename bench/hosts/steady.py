@@ -1,6 +1,6 @@
 """p99 produce latency at a steady 97 MB/s over 100 partitions, on ext4 and XFS with their journals, beside fio, a minimal server and an earlier binary.
 
-usage: python3 bench/hosts/steady.py EARLIER-BINARY [--rounds 3] [--images /dev/shm]
+usage: .cache/venv/bin/python bench/hosts/steady.py EARLIER-BINARY [--rounds 3] [--images /dev/shm]
 
 It needs root, fio, loop devices and `cargo build --release -p node -p bench`. The load is an open loop into growing logs. fio writes
 128 KiB synchronously to fresh blocks at the same rate; it is a closed loop, so it understates stalls, and its maximum shows those of the

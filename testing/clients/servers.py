@@ -1,4 +1,4 @@
-"""Starts a broker for the suite: ours, or Kafka 4.3.1 itself as the oracle that the suite is checked against."""
+"""Starts a broker for the suite and for the benchmarks: ours, or Kafka 4.3.1 itself as the oracle that the suite is checked against."""
 import atexit
 import base64
 import collections
@@ -118,9 +118,13 @@ class Ringlog(Broker):
         self.launch()
         self.await_ready()
 
+    def program(self) -> list[str]:
+        """The start of the broker's command line."""
+        return [BINARY]
+
     def launch(self):
         where = [str(self.config)] if self.config else ["--listen", self.address, "--data-dir", str(self.folder), *HTTP_OVERRIDES]
-        self.spawn([BINARY, "start", *where, "--io", self.io, "--transport", self.transport, *self.extra], env=os.environ | self.environment)
+        self.spawn([*self.program(), "start", *where, "--io", self.io, "--transport", self.transport, *self.extra], env=os.environ | self.environment)
 
     def await_ready(self):
         """An open port proves nothing: it is bound before recovery, and that of a killed predecessor lingers."""

@@ -10,12 +10,14 @@ import sys
 import tempfile
 import time
 
-import figures
-import servers
-from clusters import Cluster
 from confluent_kafka.admin import AdminClient, NewTopic
-from migrations import Site, Walker, WithZooKeeper, status
-from ours import command, ours, wait_for
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "testing" / "clients"))
+import figures  # noqa: E402
+import servers  # noqa: E402
+from clusters import Cluster  # noqa: E402
+from migrations import Site, Walker, WithZooKeeper, status  # noqa: E402
+from ours import command, ours, wait_for  # noqa: E402
 
 BROKER_BYTES, PARTITIONS, MIRRORED_BYTES, TURNS = 10**10, 10_000, 2 * 10**9, 3
 WALKS, BACKOFF_MS = 2, 50

@@ -10,11 +10,13 @@ import sys
 import threading
 import time
 
-import figures
-import servers
-from ours import wait_for
 from playwright.sync_api import sync_playwright
-from watched import Watched, commit, create, http
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "testing" / "clients"))
+import figures  # noqa: E402
+import servers  # noqa: E402
+from ours import wait_for  # noqa: E402
+from watched import Watched, commit, create, http  # noqa: E402
 
 TURNS, PARTITIONS, GROUPS, TOPICS = 5, 10_000, 1_000, 10_000
 BROKER_CORE, OTHER_CORE = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))

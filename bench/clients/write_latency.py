@@ -1,21 +1,20 @@
 """The median latency of acks=all on a slow volume, in units of one device write.
 
 usage: .cache/venv/bin/python bench/clients/write_latency.py DIRECTORY [--io DRIVER] [--seconds N]
+       sudo .cache/venv/bin/python bench/clients/write_latency.py --write-ms 20 [--file-system ext4]
 
-DIRECTORY must be on a volume whose writes take a millisecond or more. With tens of milliseconds, scheduling does not matter.
+DIRECTORY must be on a volume whose writes take a millisecond or more; `--write-ms` creates one (bench/hosts/slow_volume.py).
+With tens of milliseconds, scheduling does not matter.
 Needs `cargo build --release -p node`. Each load has its own one-shard broker, one partition and one connection.
 """
 import argparse
 import contextlib
-import mmap
-import os
 import pathlib
 import queue
 import socket
 import statistics
 import struct
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
@@ -26,6 +25,7 @@ import instructions
 sys.path[:0] = [str(instructions.ROOT / "testing" / "clients"), str(instructions.ROOT / "bench" / "hosts")]
 import raw  # noqa: E402
 import rig  # noqa: E402
+import slow_volume  # noqa: E402
 
 RECORD_BYTES = 110
 #: The journal is created after 200 flushes, which take up to three writes each.
@@ -47,18 +47,6 @@ LOADS = [
     Load("five 16 KB batches in flight", 16_000, 5),
     Load("one 70 KB batch at a time", 70_000, 1),
 ]
-
-
-def device_write_seconds(directory: pathlib.Path) -> float:
-    """The median time of a durable, direct overwrite of one block."""
-    with tempfile.NamedTemporaryFile(dir=directory) as file, mmap.mmap(-1, 4096) as block:
-        descriptor, times = os.open(file.name, os.O_WRONLY | os.O_DIRECT | os.O_DSYNC), []
-        for _ in range(51):
-            began = time.monotonic()
-            os.pwrite(descriptor, block, 0)
-            times.append(time.monotonic() - began)
-        os.close(descriptor)
-    return statistics.median(times)
 
 
 @contextlib.contextmanager
@@ -98,15 +86,8 @@ def latencies(address: str, load: Load, write_seconds: float, seconds: float) ->
     return result
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, usage=argparse.SUPPRESS)
-    parser.add_argument("directory", type=pathlib.Path, help="on the volume to measure")
-    parser.add_argument("--ringlog", type=pathlib.Path, default=rig.RINGLOG, help="the broker to measure")
-    parser.add_argument("--io", default="uring", help="the broker's I/O driver")
-    parser.add_argument("--seconds", type=float, default=5, help="the measured time of each load")
-    options = parser.parse_args()
-
-    write_seconds = device_write_seconds(options.directory)
+def measure(options: argparse.Namespace) -> None:
+    write_seconds = slow_volume.write_seconds(options.directory)
     print(f"one device write takes {write_seconds * 1000:.2f} ms")
     for load in LOADS:
         with broker(options) as address:
@@ -114,6 +95,23 @@ def main() -> None:
             measured = latencies(address, load, write_seconds, options.seconds)
         megabytes_per_s = len(measured) * load.batch_bytes / options.seconds / 1e6
         print(f"{load.name:<32}{statistics.median(measured) / write_seconds:5.2f} writes {megabytes_per_s:6.1f} MB/s", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, usage=argparse.SUPPRESS)
+    volume = parser.add_mutually_exclusive_group(required=True)
+    volume.add_argument("directory", nargs="?", type=pathlib.Path, help="on the volume to measure")
+    volume.add_argument("--write-ms", type=float, help="measures a temporary volume with this delay per write")
+    parser.add_argument("--file-system", choices=slow_volume.MKFS_OPTIONS, default="xfs", help="of the temporary volume")
+    parser.add_argument("--ringlog", type=pathlib.Path, default=rig.RINGLOG, help="the broker to measure")
+    parser.add_argument("--io", default="uring", help="the broker's I/O driver")
+    parser.add_argument("--seconds", type=float, default=5, help="the measured time of each load")
+    options = parser.parse_args()
+
+    rig.exit_after(3600 + len(LOADS) * options.seconds)
+    with contextlib.ExitStack() as stack:
+        options.directory = options.directory or stack.enter_context(slow_volume.mounted(options.write_ms, options.file_system))
+        measure(options)
 
 
 if __name__ == "__main__":

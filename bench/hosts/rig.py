@@ -7,12 +7,13 @@ import json
 import os
 import pathlib
 import re
+import signal
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "testing" / "clients"))
@@ -21,6 +22,7 @@ import servers  # noqa: E402
 RINGLOG = pathlib.Path(servers.BINARY)
 BENCH = pathlib.Path(os.environ.get("BENCH_BIN", ROOT / "target" / "release" / "bench"))
 TOPIC = "bench"
+EXIT_SIGNALS = (signal.SIGALRM, signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
 
 
 def run(*command: object, seconds: float = 120) -> str:
@@ -31,9 +33,26 @@ def run(*command: object, seconds: float = 120) -> str:
 
 
 @contextlib.contextmanager
+def cleanup() -> Iterator[contextlib.ExitStack]:
+    """A stack whose callbacks no signal interrupts. A signal that arrives meanwhile takes effect afterwards."""
+    stack, received = contextlib.ExitStack(), []
+    try:
+        yield stack
+    finally:
+        handlers = {each: signal.signal(each, lambda number, _frame: received.append(number)) for each in EXIT_SIGNALS}
+        try:
+            stack.close()
+        finally:
+            for each, handler in handlers.items():
+                signal.signal(each, handler)
+        if received:
+            signal.raise_signal(received[0])
+
+
+@contextlib.contextmanager
 def directory(parent: pathlib.Path | None = None) -> Iterator[pathlib.Path]:
-    with tempfile.TemporaryDirectory(prefix="ringlog-bench-", dir=parent) as name:
-        yield pathlib.Path(name)
+    with cleanup() as undo:
+        yield pathlib.Path(undo.enter_context(tempfile.TemporaryDirectory(prefix="ringlog-bench-", dir=parent)))
 
 
 def unmount(path: pathlib.Path) -> None:
@@ -50,7 +69,7 @@ def unmount(path: pathlib.Path) -> None:
 def file_system(kind: str, gib: int, parent: pathlib.Path | None = None) -> Iterator[pathlib.Path]:
     """A new `ext4` or `xfs` file system with a journal, on a loop device whose image is below `parent`."""
     options = {"ext4": ["-E", "lazy_itable_init=0,lazy_journal_init=0,nodiscard"], "xfs": ["-K"]}[kind]
-    with directory(parent) as home, contextlib.ExitStack() as undo:
+    with directory(parent) as home, cleanup() as undo:
         run("fallocate", "-l", f"{gib}G", home / "image")
         device = run("losetup", "--find", "--show", "--direct-io=on", home / "image").strip()
         undo.callback(run, "losetup", "-d", device)
@@ -197,3 +216,23 @@ def broker(data: pathlib.Path, *args: object, binary: pathlib.Path = RINGLOG, pr
             yield started
         finally:
             started.kill()
+
+
+def exit_after(seconds: float) -> None:
+    """Makes this deadline, SIGTERM, SIGHUP and SIGINT unwind the stack, so that every `with` cleans up."""
+    def unwind(number: int, _frame: object) -> None:
+        # A second signal must not interrupt the cleanup.
+        for each in EXIT_SIGNALS:
+            signal.signal(each, lambda *_: None)
+        sys.exit(f"timed out after {seconds:.0f} s" if number == signal.SIGALRM else 128 + number)
+
+    for each in EXIT_SIGNALS:
+        signal.signal(each, unwind)
+    signal.alarm(round(seconds))
+
+
+def table(columns: Mapping[str, Mapping[str, str]]) -> str:
+    """Markdown, from each column's cells by row name. A missing cell is a dash."""
+    rows = dict.fromkeys(row for cells in columns.values() for row in cells)
+    lines = [f"| | {' | '.join(columns)} |", "|---" + "|--:" * len(columns) + "|"]
+    return "\n".join(lines + [f"| {row} | {' | '.join(cells.get(row, '–') for cells in columns.values())} |" for row in rows])

@@ -10,7 +10,9 @@ use crate::counters::TransportCounters;
 use crate::event::CloseReason;
 use crate::frame_timeout::FrameTimeout;
 use crate::inbound::{Inbound, ReceivedFrame};
-use crate::limits::{COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, STALLED_MS};
+use crate::limits::{
+    COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, OVERTAKING_REQUESTS_MAX, STALLED_MS,
+};
 use crate::replies::{NoResponse, Replies, RequestOutcome};
 use crate::server::Control;
 use engine::mem::Slice;
@@ -158,10 +160,12 @@ impl Channel {
         let (seq, frame) = self.queued.front().filter(|_| !self.is_muted)?;
         if matches!(frame, ReceivedFrame::Frame(frame) if limits.may_have_large_response(frame)) {
             if self.large_response != LargeResponse::Idle {
-                // This request waits for the previous large response. Only the newest request may overtake it.
+                // This request waits for the previous large response. Only the newest requests may overtake it.
                 let may_overtake =
                     |it: &ReceivedFrame| matches!(it, ReceivedFrame::Frame(frame) if (limits.may_overtake)(frame));
-                return self.queued.pop_back_if(|(_, last)| may_overtake(last));
+                let first = self.queued.len().saturating_sub(OVERTAKING_REQUESTS_MAX);
+                let index = self.queued.range(first..).position(|(_, frame)| may_overtake(frame))?;
+                return self.queued.remove(first + index);
             }
             self.large_response = LargeResponse::Dispatched(*seq);
         }
@@ -418,6 +422,17 @@ mod tests {
         assert_eq!(dispatched(&mut channel, &limits), [1]);
         channel.complete_request(1, send("1"));
         assert_eq!(channel.next_send(9, 100).iter().flat_map(|part| part.to_vec()).collect::<Vec<_>>(), b"12");
+    }
+
+    #[test]
+    fn requests_overtake_in_their_order_even_if_large_ones_follow() {
+        let limits =
+            Limits { is_large_ask: |it| it == b"large", may_overtake: |it| it == b"hurry", ..Limits::default() };
+        let mut channel = Channel::new(Inbound::new(100), FrameTimeout::default());
+        for frame in ["large", "large", "hurry", "large", "hurry", "large"] {
+            channel.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
+        }
+        assert_eq!(dispatched(&mut channel, &limits), [0, 2, 4]);
     }
 
     #[test]

@@ -196,6 +196,12 @@ pub const FETCH_BACKOFF_MS_MIN: u64 = 5;
 pub const KAFKA_LONG_POLL_AFTER_MS: u64 = 50;
 /// The most fetches that a follower pipelines on one connection to a Ringlog leader, while records keep arriving.
 pub const FETCHES_IN_FLIGHT: usize = 4;
+/// The most one-way acknowledgements between two fetch responses. Each counts as a request in flight until the fetches ahead of it
+/// have completed, and the leader stops reading a connection that has 256.
+pub(crate) const ONE_WAY_ACKS_MAX: u8 = 32;
+/// After a fetch response with more bytes of records, a follower acknowledges on another connection, because a leader stops reading
+/// one that has a backlog of responses.
+pub(crate) const ONE_WAY_ACK_RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The most fetches that a bulk queue of a follower region has in flight.
 pub const BULK_FETCHES_IN_FLIGHT_MAX: usize = 96;

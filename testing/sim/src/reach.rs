@@ -46,6 +46,7 @@ pub const MARKS: &[&str] = &[
     "controller: a duplicate node id was refused",
     "follower: a diverged log was truncated",
     "leader: a fetch continued the one before it",
+    "leader: a follower acknowledged without a response",
     "follower: a log restarted at the leader's log start",
     "follower: a log was too old to resume from",
     "follower: a damaged replica was re-replicated",

@@ -38,6 +38,7 @@ impl<P> Context<'_, P> {
 /// connections.
 pub(crate) trait Outbound<P> {
     fn call(&mut self, to: &Address, channel: Channel, call: Call, purpose: P, deadline_ms: u64);
+    fn send_one_way(&mut self, to: &Address, channel: Channel, call: Call) -> bool;
     fn fail_unroutable(&mut self, purpose: P);
     fn disconnect(&mut self, unwanted: &dyn Fn(&Address, Channel) -> bool);
     fn fault(&self, to: &Address) -> Option<&str>;

@@ -157,6 +157,22 @@ impl Call {
         };
         Call { key: Q::KEY, versions: Q::VERSIONS, encode: Box::new(encode) }
     }
+
+    /// Encodes the request in the highest version that the peer supports too. `None` if there is none, or encoding fails.
+    fn into_frame(
+        self,
+        peer_versions: &[ApiVersion],
+        client_id: &str,
+        correlation_id: i32,
+    ) -> Option<(InFlight, Vec<u8>)> {
+        let Call { key, versions, encode } = self;
+        let overlaps = |it: &&ApiVersion| {
+            it.api_key == key as i16 && it.min_version <= versions.max && versions.min <= it.max_version
+        };
+        let version = peer_versions.iter().find(overlaps)?.max_version.min(versions.max);
+        let request = InFlight { key, version, correlation_id };
+        Some((request, request.frame(client_id, |w| encode(w, version)).ok()?))
+    }
 }
 
 impl fmt::Debug for Call {
@@ -310,17 +326,9 @@ impl<P, C: Chunk> Links<P, C> {
         else {
             return;
         };
-        for (Call { key, versions, encode }, purpose, deadline_ms) in unsent.drain(..) {
+        for (call, purpose, deadline_ms) in unsent.drain(..) {
             *correlation_id = correlation_id.wrapping_add(1);
-            let overlaps = |it: &&ApiVersion| {
-                it.api_key == key as i16 && it.min_version <= versions.max && versions.min <= it.max_version
-            };
-            let framed = peer_versions.iter().find(overlaps).and_then(|it| {
-                let request =
-                    InFlight { key, version: it.max_version.min(versions.max), correlation_id: *correlation_id };
-                Some((request, request.frame(&self.client_id, |w| encode(w, request.version)).ok()?))
-            });
-            match framed {
+            match call.into_frame(peer_versions, &self.client_id, *correlation_id) {
                 Some((request, frame)) => {
                     sent.push_back((request, purpose, deadline_ms));
                     self.effects.push_back(ClusterEffect::Send(id, frame));
@@ -459,6 +467,18 @@ impl<P, C: Chunk> Links<P, C> {
 impl<P, Any: From<P>, C: Chunk> Outbound<P> for Links<Any, C> {
     fn call(&mut self, to: &Address, channel: Channel, call: Call, purpose: P, deadline_ms: u64) {
         Links::call(self, to, channel, call, purpose.into(), deadline_ms);
+    }
+
+    /// Sends a request that gets no response. Returns false, and sends nothing, unless the connection is ready for it now.
+    fn send_one_way(&mut self, to: &Address, channel: Channel, call: Call) -> bool {
+        let known = self.by_id.iter_mut().find(|(_, link)| link.channel == channel && link.to == *to);
+        let Some((id, Link { versions: Some(peer_versions), login: None, correlation_id, .. })) = known else {
+            return false;
+        };
+        *correlation_id = correlation_id.wrapping_add(1);
+        let Some((_, frame)) = call.into_frame(peer_versions, &self.client_id, *correlation_id) else { return false };
+        self.effects.push_back(ClusterEffect::Send(*id, frame));
+        true
     }
 
     fn disconnect(&mut self, unwanted: &dyn Fn(&Address, Channel) -> bool) {

@@ -556,7 +556,7 @@ impl<C> From<PartitionRequest<C>> for Ask<C> {
             PartitionRequest::Produce(params) => Self::Produce(params.into()),
             PartitionRequest::WriteTxnMarker(params, None) => Self::Mark(params),
             PartitionRequest::WriteTxnMarker(params, Some(decided_ms)) => Self::MarkDecided(params, decided_ms),
-            PartitionRequest::Fetch(params) => Self::Fetch(params.into()),
+            PartitionRequest::Fetch(params) | PartitionRequest::Acknowledge(params) => Self::Fetch(params.into()),
             PartitionRequest::ListOffsets(params) => Self::ListOffset(params),
             PartitionRequest::ListSegments { timestamp, count_max } => Self::ListSegments { timestamp, count_max },
             PartitionRequest::DeleteRecords { offset } => Self::DeleteRecords { offset },

@@ -5,6 +5,9 @@
 //!
 //! * An ApiVersions request overtakes the queued fetches, and ends the delay of all that were sent before it.
 //! * After a fetch has timed out without records, the fetches pipelined behind it are not delayed.
+//!
+//! Nor are they delayed on a connection that is about to move to another shard. It is not read until they have completed, so the
+//! follower's one-way acknowledgements would wait for them.
 
 /// The state of one connection.
 #[derive(Clone, Copy, Debug, Default)]
@@ -15,12 +18,16 @@ pub(crate) struct FollowerWait {
     newest_seq: u64,
     /// The last fetch timed out without records.
     pub(crate) timed_out_empty: bool,
+    /// The follower has sent a one-way acknowledgement.
+    pub(crate) carries_acknowledgements: bool,
+    /// The connection carries acknowledgements, and has been told to move since its pipeline was last empty.
+    pub(crate) is_moving: bool,
 }
 
 impl FollowerWait {
     /// Whether the fetch with sequence number `seq` may be delayed.
     pub(crate) fn allows_delay(&self, seq: u64, is_pipelined: bool) -> bool {
-        seq >= self.newest_seq && !(is_pipelined && self.timed_out_empty)
+        seq >= self.newest_seq && !(is_pipelined && (self.timed_out_empty || self.is_moving))
     }
 
     pub(crate) fn record_fetch(&mut self, request_id: u64) {

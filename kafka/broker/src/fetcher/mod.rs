@@ -7,13 +7,15 @@
 //! | Source | Fetches in flight | How the follower acknowledges |
 //! |---|---|---|
 //! | A Kafka leader | One, sent only once the whole log is durable | By the next fetch offset |
-//! | A Ringlog leader | Several while records arrive | By its durable offset in the tagged field `FlushedOffset`, also in extra fetches that request no records |
+//! | A Ringlog leader | Several while records arrive | By its durable offset in the tagged field `FlushedOffset`, also in separate acknowledgements |
 //! | A leader in the primary region | As many as `replication::wan` allows | Not at all: this broker is an observer there |
 //!
 //! A partition's *position* is its entry in a Fetch request: the fetch offset, the epochs and the durable offset.
 //!
 //! `assign` gives each partition a fetcher, `plan` decides what a fetcher may request, `send` sends it, and `response` handles the result.
+//! `acknowledge` reports durable offsets ahead of the pipelined fetches.
 
+mod acknowledge;
 mod assign;
 mod plan;
 pub(crate) mod repair;
@@ -36,11 +38,12 @@ use crate::replication::throttle::Throttle;
 use crate::replication::wan::Scheduler;
 use crate::settings::ClusterSettings;
 use crate::{Chunk, PartitionKey, Storage};
+use acknowledge::DurableAcks;
 use protocol::messages::fetch::PartitionData;
 use protocol::messages::{ApiVersionsRequest, FetchRequest, FetchResponse};
 use protocol::{ErrorCode, VersionRange};
 use rustc_hash::FxHashMap;
-use send::{DurableAcks, FetchRound};
+use send::FetchRound;
 use state::Fetcher;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

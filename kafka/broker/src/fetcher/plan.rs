@@ -100,6 +100,11 @@ impl FetchPlan {
         FetchPlan { in_flight_max: 1, incremental_bytes_max: bytes, full_fetch_bytes_max: bytes, ..self }
     }
 
+    /// Allows one more fetch in flight.
+    pub(super) fn with_spare_fetch(self) -> FetchPlan {
+        FetchPlan { in_flight_max: self.in_flight_max + 1, ..self }
+    }
+
     /// Sizes the plan by the window of a WAN queue.
     pub(super) fn with_window(self, limits: FetchLimits) -> FetchPlan {
         FetchPlan {

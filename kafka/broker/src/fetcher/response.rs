@@ -6,6 +6,7 @@ use super::plan::next_backoff_ms;
 use super::{Context, FetchCall, FetcherKey, Fetchers, partition_data};
 use crate::cluster::links::{Call, Channel, Outcome};
 use crate::io::{LeaderEpoch, Offset};
+use crate::limits::{ONE_WAY_ACK_RESPONSE_BYTES_MAX, ONE_WAY_ACKS_MAX};
 use crate::metadata::MetadataImage;
 use crate::metadata::shadow::{SHADOWS, name_in_primary};
 use crate::partition::Partitions;
@@ -34,6 +35,8 @@ impl Fetchers {
         let Some(fetcher) = self.by_key.get_mut(&fetcher_key) else { return };
         fetcher.session.handle_response(response.session_id);
         (fetcher.backoff_ms, fetcher.awaiting_response_since_ms) = (0, None);
+        let bytes: usize = partition_data(response).map(|(_, data)| data.records.len()).sum();
+        fetcher.one_way_acks_left = if bytes <= ONE_WAY_ACK_RESPONSE_BYTES_MAX { ONE_WAY_ACKS_MAX } else { 0 };
 
         let region_queue = channel.cross_region_queue();
         if region_queue.is_some() {

@@ -4,6 +4,7 @@
 //! partition, or a position changes, its fetches in flight are outdated, and each kind of leader needs a different way
 //! to end them early.
 
+use super::acknowledge::DurableAcks;
 use super::plan::{FetchConfig, FetchPlan, Source};
 use super::state::{Fetcher, Pipeline};
 use super::{Context, FetchCall, FetcherKey, fetch_call, ping};
@@ -13,43 +14,25 @@ use crate::connections::sender::OBSERVER;
 use crate::io::Timer;
 use crate::limits::KAFKA_LONG_POLL_AFTER_MS;
 use crate::partition::Partitions;
-use crate::replication::session::{Positions, fetch_topics};
 use crate::replication::throttle::Throttle;
 use crate::replication::wan::{Queue, Scheduler};
 use crate::settings::ClusterSettings;
 use crate::{PartitionKey, Storage};
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch::ReplicaState;
-use raft::Address;
-use std::collections::{BTreeMap, BTreeSet};
-
-/// The durable offsets that have to be reported to Ringlog leaders.
-#[derive(Debug, Default)]
-pub(super) struct DurableAcks {
-    /// For each leader: its address, and the partitions whose durable offsets may be higher than it knows.
-    unsent: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
-    /// The leaders with an acknowledgement in flight. Further ones are batched until it completes.
-    in_flight: BTreeSet<i32>,
-}
-
-impl DurableAcks {
-    /// The acknowledgement in flight has ended. If it failed it is not resent, because the next fetch has the same offsets.
-    pub(super) fn handle_completion(&mut self, leader: i32) {
-        self.in_flight.remove(&leader);
-    }
-}
+use std::collections::BTreeSet;
 
 /// What all fetchers share during one [`Fetchers::drive`](super::Fetchers::drive).
 pub(super) struct FetchRound<'a, 'cx, S: Storage> {
-    cx: &'a mut Context<'cx>,
-    partitions: &'a mut Partitions<S>,
-    timer: &'a mut Timer,
+    pub(super) cx: &'a mut Context<'cx>,
+    pub(super) partitions: &'a mut Partitions<S>,
+    pub(super) timer: &'a mut Timer,
     throttle: &'a Throttle,
     /// The follower replicas whose state has changed since the last round, such as by a truncation, or by a higher
     /// durable offset or log start offset.
-    changed_followers: &'a BTreeSet<PartitionKey>,
-    config: FetchConfig,
-    this_replica: ReplicaState,
+    pub(super) changed_followers: &'a BTreeSet<PartitionKey>,
+    pub(super) config: FetchConfig,
+    pub(super) this_replica: ReplicaState,
     has_full_disk: bool,
 }
 
@@ -91,22 +74,21 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         }
     }
 
-    /// Fetches from a Ringlog leader, with pipelining, and queues the acknowledgements of newly durable records.
+    /// Fetches from a Ringlog leader, with pipelining, and acknowledges newly durable records.
     pub(super) fn fetch_from_ringlog(&mut self, key: FetcherKey, fetcher: &mut Fetcher, acks: &mut DurableAcks) {
-        let (leader, channel) = key;
+        let (_, channel) = key;
         let plan = self.local_plan(Source::Ringlog, channel);
         if self.is_ready_to_start(channel, fetcher) {
             // The leader reads this fetch at once, so its durable offsets are the acknowledgement.
             return self.send_fetches(key, fetcher, &plan);
         }
+
+        // The leader reads a pipelined fetch only after those ahead of it, so durable offsets are reported separately. A spare
+        // fetch shares the packet of a one-way acknowledgement. The pipeline is then still full after the next response, and
+        // needs no packet until those records are acknowledged in turn.
+        let plan = if self.acknowledge(key, fetcher, acks) { plan.with_spare_fetch() } else { plan };
         if fetcher.can_pipeline(plan.in_flight_max) {
             self.send_fetches(key, fetcher, &plan);
-        }
-
-        // The leader reads a pipelined fetch only after those ahead of it, so durable offsets are also reported on a separate connection.
-        for partition in self.changed_followers.iter().filter(|partition| fetcher.partitions.contains_key(partition)) {
-            let first = || (fetcher.leader_address.clone(), BTreeSet::new());
-            acks.unsent.entry(leader).or_insert_with(first).1.insert(*partition);
         }
         self.interrupt_if_outdated(channel, fetcher, &plan);
     }
@@ -136,23 +118,6 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
             self.send_fetches(key, fetcher, &plan);
         }
         self.interrupt_if_outdated(channel, fetcher, &plan);
-    }
-
-    /// Sends each Ringlog leader one fetch with the new durable offsets, unless the previous one is still in flight. It requests no
-    /// records, and does not wait.
-    pub(super) fn send_durable_acks(&mut self, acks: &mut DurableAcks) {
-        let deadline_ms = self.timer.now_ms + self.config.timeout_ms();
-        for (leader, (address, keys)) in acks.unsent.extract_if(.., |leader, _| acks.in_flight.insert(*leader)) {
-            let positions: Positions =
-                keys.into_iter().filter_map(|key| Some((key, self.partitions.next_fetch(&key, self.timer)?))).collect();
-            let request = FetchRequest {
-                replica_state: self.this_replica.clone(),
-                topics: fetch_topics(positions.iter().cloned()),
-                ..FetchRequest::default()
-            };
-            let purpose = FetchCall::DurableAck { leader, positions };
-            self.cx.links.call(&address, Channel::Acknowledgements, fetch_call(request), purpose, deadline_ms);
-        }
     }
 
     /// The plan for a leader of this cluster.

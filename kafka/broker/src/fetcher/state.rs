@@ -46,6 +46,8 @@ pub(super) struct Fetcher {
     pub(super) abandon_from_ms: Option<u64>,
     /// When the first fetch since the last response was sent.
     pub(super) awaiting_response_since_ms: Option<u64>,
+    /// How many one-way acknowledgements may be sent until the next response.
+    pub(super) one_way_acks_left: u8,
 }
 
 impl Fetcher {

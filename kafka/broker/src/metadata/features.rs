@@ -23,6 +23,8 @@ pub const RINGLOG_REPLICATION: &str = "ringlog.replication";
 /// Ours, and never in force: a node that registers with it sends replica reports and serves repairs as a broker, and acts on
 /// reports as a controller.
 pub(crate) const RINGLOG_REPORTS: &str = "ringlog.replica.reports";
+/// Ours, and never in force: a broker that registers with it takes one-way acknowledgements from its followers.
+pub(crate) const RINGLOG_ONE_WAY_ACKS: &str = "ringlog.one.way.acks";
 /// Ours, and never in force: a node whose ApiVersions name it takes links over QUIC.
 pub const RINGLOG_QUIC: &str = "ringlog.quic";
 /// Ours, and never in force: a broker that registers with it has a bucket for tiered storage.
@@ -102,7 +104,8 @@ pub(crate) fn bootstrap_level(statics: &Values, feature: &str) -> Option<i16> {
 
 /// What a node registers with.
 pub fn registered() -> impl Iterator<Item = (&'static str, i16, i16)> {
-    finalizable().filter(|(_, _, max)| *max > 0).chain([(RINGLOG_REPLICATION, 0, 1), (RINGLOG_REPORTS, 0, 1)])
+    let extensions = [RINGLOG_REPLICATION, RINGLOG_REPORTS, RINGLOG_ONE_WAY_ACKS].map(|name| (name, 0, 1));
+    finalizable().filter(|(_, _, max)| *max > 0).chain(extensions)
 }
 
 /// What a broker with these static settings registers with.

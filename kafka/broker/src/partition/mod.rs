@@ -240,6 +240,7 @@ impl<S: Storage> Partitions<S> {
                     self.submit_append(now, key, QueuedAppend::TxnMarker(reply_to, params, decided_ms));
                 }
                 PartitionRequest::Fetch(params) => fetches.push((reply_to, key, params)),
+                PartitionRequest::Acknowledge(params) => self.record_acknowledgement(key, &params),
                 PartitionRequest::ListOffsets(params) => self.list_offsets(reply_to, key, &params),
                 PartitionRequest::ListSegments { timestamp, count_max } => {
                     self.list_segments(reply_to, key, timestamp, count_max);

@@ -41,6 +41,8 @@ pub(crate) enum PartitionRequest<C> {
     /// The second field is the time of the coordinator's decision in milliseconds, if known. It becomes a commit marker's timestamp.
     WriteTxnMarker(TxnMarkerParams, Option<i64>),
     Fetch(FetchParams),
+    /// A follower's one-way acknowledgement, in the form of a fetch for no records. It has no response.
+    Acknowledge(FetchParams),
     ListOffsets(ListOffsetsParams),
     /// ListOffsets version 0, which returns the base offsets of segments.
     ListSegments {

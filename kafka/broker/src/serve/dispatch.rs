@@ -7,6 +7,7 @@ use crate::connections::heartbeat_hold::HoldEndReason;
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Client, ConnId, LogId, Origin, Storage};
 use protocol::ApiKey;
+use protocol::internal::acknowledgement::is_acknowledgement;
 use protocol::large_produce::TopicRef;
 
 impl<S: Storage> Broker<S> {
@@ -28,8 +29,9 @@ impl<S: Storage> Broker<S> {
 
         let (decoded, size) = (connection.header_cache.decode(bytes), bytes.len());
 
-        // A follower's next request ends the delay of its previous fetch.
-        if let Some(request_id) = connection.follower_wait.interrupt(seq)
+        // A follower's next request ends the delay of its previous fetch, unless it only acknowledges.
+        if !is_acknowledgement(bytes)
+            && let Some(request_id) = connection.follower_wait.interrupt(seq)
             && self.pending_requests.expire(request_id)
         {
             self.complete_request(request_id);

@@ -12,12 +12,13 @@ use crate::serve::shard_message::ShardMessage;
 use crate::settings::ClusterSettings;
 use crate::store::StoreEvent;
 use crate::{Broker, BrokerSettings, Chunk, Client, ConnId, Now, ShardId};
+use protocol::internal::acknowledgement::is_acknowledgement;
 use protocol::messages::RegisterBrokerRecord;
 use protocol::messages::metadata_records::{BrokerEndpoint, BrokerFeature};
 use protocol::writer::FRAME_LENGTH_BYTES;
 use protocol::{ApiKey, Uuid};
 use raft::Address;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -30,6 +31,8 @@ pub struct Replicas {
     pub brokers: Vec<Broker<Memory>>,
     /// The messages between shards so far.
     pub message_count: u64,
+    /// The packets between nodes so far: one for each response, and one for the requests that a link sends together.
+    pub packet_count: u64,
     shards: usize,
     now: Now,
     /// By [`ConnId`].
@@ -55,6 +58,7 @@ struct Conn {
     next_response: u64,
     /// The first is at the broker.
     fetches: VecDeque<(u64, MemoryChunk)>,
+    /// Empty for a request that gets no response.
     responses: BTreeMap<u64, Vec<u8>>,
 }
 
@@ -77,7 +81,8 @@ impl Replicas {
 
         let (conns, links, inputs) = Default::default();
         let now = Now { mono_ms: 1_000, wall_ms: 1_700_000_000_000 };
-        let mut replicas = Replicas { brokers, message_count: 0, shards: shards.into(), now, conns, links, inputs };
+        let mut replicas =
+            Replicas { brokers, message_count: 0, packet_count: 0, shards: shards.into(), now, conns, links, inputs };
         let levels = record::FEATURES.map(|(name, level)| record::feature(name, level));
         replicas.change(&Vec::from_iter(levels.into_iter().chain((0..nodes).map(registration))));
         replicas
@@ -122,7 +127,7 @@ impl Replicas {
         let state = &mut self.conns[conn.0 as usize];
         let (seq, frame) = (state.next_request, MemoryChunk::from_vec(frame));
         state.next_request += 1;
-        if frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes()) {
+        if frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes()) && !is_acknowledgement(&frame) {
             state.fetches.push_back((seq, frame.clone()));
             if state.fetches.len() > 1 {
                 return;
@@ -136,6 +141,13 @@ impl Replicas {
         self.send(conn, frame);
         self.advance(0);
         Outcome::Reply(self.conns[conn.0 as usize].responses.pop_first().expect("the request waits for no timer").1)
+    }
+
+    /// Makes the appends of one of [`Replicas::brokers`] durable, if the test has turned [`Memory::instant`] off there.
+    pub fn flush(&mut self, broker: usize) {
+        self.brokers[broker].store_mut().flush();
+        self.drain(broker);
+        self.advance(0);
     }
 
     /// Runs for so many milliseconds.
@@ -162,7 +174,7 @@ impl Replicas {
     }
 
     fn drain(&mut self, index: usize) {
-        let shard = index % self.shards;
+        let (shard, mut used_links) = (index % self.shards, BTreeSet::new());
         while let Some(effect) = self.brokers[index].poll_shard_effect() {
             match effect {
                 Effect::Send { to, msg } => {
@@ -171,6 +183,7 @@ impl Replicas {
                     self.inputs.push_back((index - shard + usize::from(to.0), input));
                 }
                 Effect::Reply { conn, seq, parts } => self.respond(conn, seq, joined(parts)),
+                Effect::NoReply { conn, seq } => self.respond(conn, seq, Vec::new()),
                 Effect::Cluster(ClusterEffect::Connect(link, to)) => {
                     assert!(!to.is_controller, "a healthy cluster has nothing to report to its controller");
                     // The session is then on another shard than its partitions.
@@ -179,6 +192,7 @@ impl Replicas {
                     self.links.insert((index, link), conn);
                 }
                 Effect::Cluster(ClusterEffect::Send(link, mut frame)) => {
+                    self.packet_count += u64::from(used_links.insert(link));
                     self.send(self.links[&(index, link)], frame.split_off(FRAME_LENGTH_BYTES));
                 }
                 Effect::Cluster(ClusterEffect::Close(link)) => {
@@ -209,6 +223,10 @@ impl Replicas {
         let Some((peer, link)) = state.link else { return };
         while let Some(frame) = state.responses.remove(&state.next_response) {
             state.next_response += 1;
+            if frame.is_empty() {
+                continue;
+            }
+            self.packet_count += 1;
             self.inputs.push_back((
                 peer,
                 Delivery::Input(Input::Cluster(ClusterInput::Frame(link, MemoryChunk::from_vec(frame)))),

@@ -25,6 +25,7 @@ mod produce;
 mod producer_order;
 mod questions;
 mod released_store;
+mod replication_cost;
 mod schemas;
 mod security;
 mod setting_effects;

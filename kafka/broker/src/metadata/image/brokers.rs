@@ -101,6 +101,11 @@ impl MetadataImage {
         self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPLICATION))
     }
 
+    /// Whether a broker takes one-way acknowledgements from its followers.
+    pub(crate) fn takes_one_way_acks(&self, id: i32) -> bool {
+        self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_ONE_WAY_ACKS))
+    }
+
     /// Whether a broker sends replica reports. One that is not registered holds nothing up.
     pub(crate) fn sends_reports(&self, id: i32) -> bool {
         self.broker(id).is_none_or(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))

@@ -39,6 +39,13 @@ impl<S: Storage> Partitions<S> {
         Ok(())
     }
 
+    /// Records a follower's progress from a one-way acknowledgement. Its fetches get the same error, if there is one.
+    pub(in crate::partition) fn record_acknowledgement(&mut self, key: PartitionKey, params: &FetchParams) {
+        if let FetchClient::Follower(fetch) = params.client {
+            _ = self.record_follower_fetch(key, params, fetch);
+        }
+    }
+
     /// Wakes the followers' delayed fetches for the records that were appended since the last `Input::Tick`. They are
     /// not durable on the leader yet, so all replicas write them in parallel.
     pub(crate) fn wake_followers(&mut self) {

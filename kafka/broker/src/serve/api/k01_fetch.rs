@@ -1,7 +1,8 @@
 //! Fetch, key 1, versions 4 to 18; 0 to 3 for clients before 0.11 (`legacy`).
 //!
 //! A request is resolved against its fetch session (`session`), split among the shards that own its partitions
-//! (`split`), and kept as a [`DelayedFetch`] until it can complete. `response` then builds the response.
+//! (`split`), and kept as a [`DelayedFetch`] until it can complete. `response` then builds the response. A Ringlog
+//! follower's one-way `acknowledgement` takes none of these steps.
 //!
 //! Behaviour: returns whole batches from the fetch offset up to the high watermark, or for a follower up to the log end
 //! offset. The first batch is returned even if it exceeds the limits. With `read_committed`, records end at the last
@@ -38,6 +39,7 @@
 //! unknown partition does not complete a delayed fetch that also has known ones.
 //! A large fetch is not delayed while `responses.bytes.max` is used up.
 
+mod acknowledgement;
 mod delayed;
 mod legacy;
 mod observer;
@@ -53,6 +55,7 @@ use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::RequestKind;
 use crate::{Broker, Origin, Storage};
 use protocol::ErrorCode;
+use protocol::internal::acknowledgement::is_acknowledgement;
 use protocol::messages::FetchRequest;
 use session::SessionUse;
 use smallvec::SmallVec;
@@ -64,7 +67,9 @@ const UNDELAYED_MUTE_MS: u8 = 100;
 /// Starts a fetch. It may complete within this call.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FetchRequest::decode)?;
-    if let Err(code) = start(broker, request, &body) {
+    if is_acknowledgement(&request.frame) {
+        acknowledgement::handle(broker, request, &body);
+    } else if let Err(code) = start(broker, request, &body) {
         response::respond_with_error(broker, request.origin, &request.header, code);
     }
     Ok(())
@@ -154,5 +159,6 @@ fn start<S: Storage>(
 fn register_replica_fetch<S: Storage>(broker: &mut Broker<S>, origin: Origin, is_pipelined: bool) -> bool {
     let Some(conn) = broker.connections.by_id.get_mut(&origin.conn) else { return true };
     conn.is_follower = true;
+    conn.follower_wait.is_moving &= is_pipelined;
     conn.follower_wait.allows_delay(origin.seq, is_pipelined)
 }

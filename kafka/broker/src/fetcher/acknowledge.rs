@@ -1,0 +1,94 @@
+//! Reports durable offsets to Ringlog leaders, ahead of the pipelined fetches that repeat them.
+//!
+//! | Way | Messages | When |
+//! |---|---|---|
+//! | One-way, on the fetcher's connection | None of its own: it shares a packet with the next fetch | The replicas are in the ISR, the responses are small, and the connection is ready |
+//! | A fetch for no records, on another connection | A request and a response | Otherwise, and with a leader of release 0.4 or earlier |
+//!
+//! Neither is resent. A one-way acknowledgement is lost only with its connection, and the next fetch has the same offsets.
+
+use super::send::FetchRound;
+use super::state::Fetcher;
+use super::{FetchCall, FetcherKey, fetch_call};
+use crate::cluster::links::{Call, Channel};
+use crate::replication::session::{Positions, fetch_topics};
+use crate::{PartitionKey, Storage};
+use protocol::VersionRange;
+use protocol::internal::acknowledgement::{MAX_WAIT_MS, VERSION};
+use protocol::messages::FetchRequest;
+use raft::Address;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The durable offsets that have to be reported on the leaders' [`Channel::Acknowledgements`].
+#[derive(Debug, Default)]
+pub(super) struct DurableAcks {
+    /// For each leader: its address, and the partitions whose durable offsets may be higher than it knows.
+    unsent: BTreeMap<i32, (Address, BTreeSet<PartitionKey>)>,
+    /// The leaders with an acknowledgement in flight. Further ones are batched until it completes.
+    in_flight: BTreeSet<i32>,
+}
+
+impl DurableAcks {
+    /// The acknowledgement in flight has ended, with a response or without.
+    pub(super) fn handle_completion(&mut self, leader: i32) {
+        self.in_flight.remove(&leader);
+    }
+}
+
+impl<S: Storage> FetchRound<'_, '_, S> {
+    /// Acknowledges the fetcher's partitions that have changed. Returns true if that was sent on the fetcher's connection, and
+    /// false if there was nothing to send, or it was queued in `acks`.
+    pub(super) fn acknowledge(
+        &mut self,
+        (leader, channel): FetcherKey,
+        fetcher: &mut Fetcher,
+        acks: &mut DurableAcks,
+    ) -> bool {
+        let changed = self.changed_followers.iter().filter(|key| fetcher.partitions.contains_key(key));
+        let changed: Vec<PartitionKey> = changed.copied().collect();
+        if changed.is_empty() {
+            return false;
+        }
+
+        if matches!(channel, Channel::InSync(_))
+            && fetcher.one_way_acks_left > 0
+            && self.cx.image.takes_one_way_acks(leader)
+        {
+            let positions = self.positions_of(changed.iter().copied());
+            let request = FetchRequest { max_wait_ms: MAX_WAIT_MS, ..self.request_for(&positions) };
+            let call = Call { versions: VersionRange::new(VERSION, VERSION), ..Call::of(request) };
+            if self.cx.links.send_one_way(&fetcher.leader_address, channel, call) {
+                fetcher.one_way_acks_left -= 1;
+                return true;
+            }
+        }
+
+        let first = || (fetcher.leader_address.clone(), BTreeSet::new());
+        acks.unsent.entry(leader).or_insert_with(first).1.extend(changed);
+        false
+    }
+
+    /// Sends each leader one fetch with the queued partitions, unless the previous one is still in flight. It requests no
+    /// records, and does not wait.
+    pub(super) fn send_durable_acks(&mut self, acks: &mut DurableAcks) {
+        let deadline_ms = self.timer.now_ms + self.config.timeout_ms();
+        for (leader, (address, keys)) in acks.unsent.extract_if(.., |leader, _| acks.in_flight.insert(*leader)) {
+            let positions = self.positions_of(keys.into_iter());
+            let call = fetch_call(self.request_for(&positions));
+            let purpose = FetchCall::DurableAck { leader, positions };
+            self.cx.links.call(&address, Channel::Acknowledgements, call, purpose, deadline_ms);
+        }
+    }
+
+    fn positions_of(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Positions {
+        keys.filter_map(|key| Some((key, self.partitions.next_fetch(&key, self.timer)?))).collect()
+    }
+
+    fn request_for(&self, positions: &Positions) -> FetchRequest<'static> {
+        FetchRequest {
+            replica_state: self.this_replica.clone(),
+            topics: fetch_topics(positions.iter().cloned()),
+            ..FetchRequest::default()
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Serves a follower's one-way acknowledgement (`protocol::internal::acknowledgement`).
+//!
+//! It arrives on the connection of the follower's fetches, overtakes those that are queued, and leaves their session and their
+//! delay alone. It gets no response. A partition that cannot accept it is skipped, and the fetches report the error.
+
+use crate::connections::sender::FetchSender;
+use crate::connections::sessions::FetchPosition;
+use crate::io::ShardId;
+use crate::metadata::TopicImage;
+use crate::partition::request::{DownloadWait, FetchParams, PartitionRequest};
+use crate::request::Request;
+use crate::serve::host::Effect;
+use crate::serve::pending_requests::InlineVec;
+use crate::{Broker, Origin, PartitionKey, Storage};
+use protocol::ErrorCode;
+use protocol::messages::FetchRequest;
+use protocol::messages::fetch::FetchPartition;
+
+/// Passes the durable offsets to the shards that own the partitions.
+pub(super) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>, body: &FetchRequest<'_>) {
+    let Origin { conn, seq, .. } = request.origin;
+    broker.effects.push_back(Effect::NoReply { conn, seq });
+
+    let sender = FetchSender::of(body, request.header.version);
+    let is_authorized = matches!(sender, FetchSender::Replica { .. })
+        && broker.settings.has_inter_broker_listener()
+        && broker.access(request).as_inter_broker().cluster().is_ok();
+    if !is_authorized {
+        return;
+    }
+    marks::reached!("leader: a follower acknowledged without a response");
+    if let Some(connection) = broker.connections.by_id.get_mut(&conn) {
+        connection.follower_wait.carries_acknowledgements = true;
+    }
+
+    let mut parts = InlineVec::new();
+    for listed in &body.topics {
+        let Ok(topic) = broker.access(request).as_inter_broker().topic_by_id(listed.topic_id) else { continue };
+        for partition in &listed.partitions {
+            if let Ok((owner, key, params)) = route(broker, &sender, &topic, partition) {
+                parts.push((owner, 0, key, PartitionRequest::Acknowledge(params)));
+            }
+        }
+    }
+    let request_id = broker.pending_requests.next_id();
+    broker.send_to_owners(request_id, parts);
+}
+
+/// Locates a partition, and describes its acknowledgement as a fetch for no records.
+fn route<S: Storage>(
+    broker: &Broker<S>,
+    sender: &FetchSender,
+    topic: &TopicImage,
+    partition: &FetchPartition,
+) -> Result<(ShardId, PartitionKey, FetchParams), ErrorCode> {
+    let (owner, key) = broker.locate(topic, partition.partition)?;
+    let params = FetchParams {
+        offset: partition.fetch_offset,
+        bytes_max: 0,
+        shard_bytes_max: 0,
+        current_leader_epoch: partition.current_leader_epoch,
+        last_fetched_epoch: partition.last_fetched_epoch,
+        bytes_min: 0,
+        min_one_batch: false,
+        read_committed: false,
+        client: sender.client_for(&broker.image, topic, partition.partition, &FetchPosition::of(partition))?,
+        download_wait: DownloadWait::Never,
+    };
+    Ok((owner, key, params))
+}

@@ -143,6 +143,10 @@ pub(crate) const PRIVILEGED_SESSIONS_PER_REPLICA: usize = 4;
 /// partition costs about as much as that many reads.
 pub(crate) const EMPTY_FETCHES_MAX: u8 = 3;
 
+/// A follower's fetch reads its parked partitions again if none has done so for this many milliseconds. Their high watermarks reach
+/// the follower later, and their last fetch times are older, by at most this.
+pub(crate) const PARKED_MS_MAX: u64 = 100;
+
 /// Shortest interval between two heartbeats for a follower's idle partitions, in milliseconds. Its lag is overstated by at most this.
 pub(crate) const SESSION_HEARTBEAT_MS: u64 = 50;
 

@@ -47,6 +47,7 @@ pub const MARKS: &[&str] = &[
     "follower: a diverged log was truncated",
     "leader: a fetch continued the one before it",
     "leader: a follower acknowledged without a response",
+    "leader: a busy partition was parked",
     "follower: a log restarted at the leader's log start",
     "follower: a log was too old to resume from",
     "follower: a damaged replica was re-replicated",

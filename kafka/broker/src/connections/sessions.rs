@@ -50,8 +50,8 @@ pub(crate) struct Requester {
 
 /// The fetch sessions of one shard, like Kafka's `FetchSessionCacheShard`.
 ///
-/// Calling order: a full fetch calls [`Sessions::open`] when it completes. An incremental fetch calls [`Sessions::update`] before it reads,
-/// and [`Sessions::filter_response`] when it completes. The caller drains `outbox`.
+/// Calling order: a full fetch calls [`Sessions::open`] when it completes. An incremental fetch calls [`Sessions::unpark`] and
+/// [`Sessions::update`] before it reads, and [`Sessions::filter_response`] when it completes. The caller drains `outbox`.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     by_id: BTreeMap<i32, Session>,
@@ -134,6 +134,13 @@ impl Sessions {
         session.idle_candidates.clear();
         self.insert(id, session);
         id
+    }
+
+    /// Makes a follower's parked partitions active if its next fetch has to read them.
+    pub(crate) fn unpark(&mut self, id: i32, is_pipelined: bool, now_ms: u64) {
+        if let Some(session) = self.by_id.get_mut(&id) {
+            session.unpark(is_pipelined, now_ms, &mut self.outbox);
+        }
     }
 
     /// Applies an incremental fetch request to its session. `None` means that no partition was left, so the session is closed.
@@ -234,7 +241,7 @@ impl Sessions {
         let session = self.by_id.get_mut(&id)?;
         let (partition, _) = session.idle.remove(watch, &mut self.outbox)?;
         let (position, sent) = session.activate(partition.clone())?;
-        Some((session.delayed_fetch?, IdlePartition { partition, position, sent }))
+        Some((session.delayed_fetch?, IdlePartition { partition, position, sent, is_parked: false }))
     }
 
     /// Makes the next fetch of every session authorize and read all of its partitions.

@@ -71,16 +71,21 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Called when `fetch` has completed. Marks the partitions as idle that have returned no records in several
-    /// consecutive fetches.
+    /// consecutive fetches, and parks those of a follower that are merely between records.
     pub(crate) fn watch_idle_partitions(&mut self, session_id: i32, conn: ConnId, fetch: &DelayedFetch) {
         for candidate in self.fetch_sessions.take_idle_candidates(session_id) {
             let Ok((location, idle_fetch)) = self.resolve_idle(conn, fetch, &candidate) else { continue };
 
             // A client that is behind may have got nothing because the response was full. Its watch would fire at once,
             // and it could lose its turn in the meantime.
-            let IdlePartition { partition, position, sent } = candidate;
+            let IdlePartition { partition, position, sent, is_parked } = candidate;
             let (fetch_offset, durable_offset) = (position.fetch_offset.0, position.durable_offset.0);
             let is_at_end = match idle_fetch.params.client {
+                // Outside the ISR, it is a fetch that lets the follower join.
+                FetchClient::Follower(follower) if is_parked => {
+                    fetch_offset >= sent.high_watermark
+                        && self.image.partition(location.1).is_some_and(|state| state.isr.contains(&follower.id))
+                }
                 FetchClient::Follower(_) => durable_offset >= sent.high_watermark.max(fetch_offset),
                 _ if idle_fetch.params.read_committed => fetch_offset >= sent.last_stable_offset,
                 _ => fetch_offset >= sent.high_watermark,
@@ -147,7 +152,10 @@ impl<S: Storage> Broker<S> {
 
         let params = fetch.partition_params(&self.image, &topic, *index, &idle.position)?;
         let partition_epoch = topic.partition(*index).map_or(-1, |state| state.partition_epoch);
-        Ok((self.locate(&topic, *index)?, IdleFetch { params, sent: idle.sent, partition_epoch }))
+        Ok((
+            self.locate(&topic, *index)?,
+            IdleFetch { params, sent: idle.sent, partition_epoch, is_parked: idle.is_parked },
+        ))
     }
 
     fn send_idle(&mut self, to: ShardId, body: Body) {

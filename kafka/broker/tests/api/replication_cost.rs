@@ -56,3 +56,39 @@ fn a_follower_receives_records_while_it_flushes_and_acknowledges_them_only_after
     cluster.flush(2);
     assert_eq!(replicas(cluster, 0)[0], (19, 19));
 }
+
+/// Appends a record to each of the first `count` partitions that node 0 leads, one after the other.
+fn produce_round(cluster: &mut Replicas, conn: ConnId, count: i32, offset: i64) {
+    (0..count).for_each(|index| produce(cluster, conn, index * NODES, offset));
+}
+
+#[test]
+fn the_leader_does_not_read_busy_partitions_that_have_no_new_records() {
+    let [few, many] = [2, 30].map(|count| {
+        // With fewer partitions, the full scans of debug assertions would be counted.
+        let cluster = &mut at_rest(1, 300);
+        let conn = cluster.connect(0);
+        (0..10).for_each(|offset| produce_round(cluster, conn, count, offset));
+
+        let before = cluster.brokers[0].partition_visits();
+        (10..10 + 300 / i64::from(count)).for_each(|offset| produce_round(cluster, conn, count, offset));
+        cluster.brokers[0].partition_visits() - before
+    });
+    assert!(4 * many <= 5 * few, "300 records take {few} visits with 2 busy partitions, and {many} with 30");
+}
+
+#[test]
+fn followers_get_the_high_watermarks_of_parked_partitions() {
+    for shards in [1, 2] {
+        let cluster = &mut at_rest(shards, 4 * NODES);
+        let conn = cluster.connect(0);
+        (0..10).for_each(|offset| produce_round(cluster, conn, 4, offset));
+
+        cluster.advance(1_100);
+        (0..4).for_each(|index| assert_eq!(replicas(cluster, index * NODES), [(10, 10); 3]));
+
+        // The rig fails if the leader proposes to shrink the ISR.
+        cluster.advance(60_000);
+        produce_round(cluster, conn, 4, 10);
+    }
+}

@@ -73,6 +73,12 @@ impl FetchPosition {
             high_watermark: Offset(request.high_watermark),
         }
     }
+
+    /// Whether the positions are equal apart from the offsets that advance with every record.
+    pub(super) fn differs_only_in_progress(&self, other: &FetchPosition) -> bool {
+        let FetchPosition { fetch_offset, last_fetched_epoch, durable_offset, high_watermark, .. } = *other;
+        FetchPosition { fetch_offset, last_fetched_epoch, durable_offset, high_watermark, ..*self } == *other
+    }
 }
 
 /// What a fetch returns for one partition, as far as its session needs to know.
@@ -87,11 +93,13 @@ pub(crate) struct FetchOutcome {
     pub(crate) must_respond: bool,
 }
 
-/// A partition that is about to become idle, or has just become active again.
+/// A partition that is about to become idle or parked, or has just become active again.
 #[derive(Debug)]
 pub(crate) struct IdlePartition {
     pub(crate) partition: TopicPartition,
     pub(crate) position: FetchPosition,
     /// The offsets that the client has.
     pub(crate) sent: SentOffsets,
+    /// It is about to be parked.
+    pub(crate) is_parked: bool,
 }

@@ -2,6 +2,10 @@
 //!
 //! A partition is *active* or *idle*. Every fetch reads the active ones. A partition becomes idle after several responses have omitted it,
 //! and active again when it changes or the client lists it with a new position.
+//!
+//! A busy partition never becomes idle, although most of a follower's pipelined fetches find no records for it. Those fetches skip it
+//! as *parked*: it has a watch like an idle partition, but one that ignores the high watermark and the follower's progress. The follower
+//! acknowledges separately while it pipelines, and the rest can wait until [`Session::unpark`].
 
 use super::fair::FairQueue;
 use super::idle::{IdlePartitions, Outbox};
@@ -11,12 +15,12 @@ use super::{
 };
 use crate::connections::sender::FetchSender;
 use crate::io::{Offset, ShardId};
-use crate::limits::EMPTY_FETCHES_MAX;
+use crate::limits::{EMPTY_FETCHES_MAX, PARKED_MS_MAX};
 use crate::memory::Charge;
 use crate::partition::PartitionKey;
 use crate::partition::fetch::idle::{IdleFetch, WatchId};
 use crate::replication::session::OffsetAndEpoch;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One partition of a session, like Kafka's class of the same name.
 #[derive(Clone, Copy, Debug)]
@@ -32,8 +36,27 @@ struct CachedPartition {
     read_order: u64,
     /// The number of consecutive responses that have omitted the partition.
     omitted_count: u8,
-    /// Set while the partition is idle.
+    /// Set while the partition is idle or parked.
     watch: Option<WatchId>,
+    /// The partition became active after the current fetch had begun, so that fetch may complete without reading it.
+    has_joined: bool,
+}
+
+impl CachedPartition {
+    /// An idle partition has no `records_end`.
+    fn is_parked(&self) -> bool {
+        self.watch.is_some() && self.records_end.is_some()
+    }
+
+    /// The position that the follower will have once it has received all responses so far.
+    fn continued_position(&self) -> FetchPosition {
+        let mut position = self.position;
+        if let Some(end) = self.records_end {
+            (position.fetch_offset, position.last_fetched_epoch) = (end.offset, end.epoch);
+        }
+        position.high_watermark = position.high_watermark.max(self.high_watermark);
+        position
+    }
 }
 
 #[derive(Debug)]
@@ -57,7 +80,13 @@ pub(crate) struct Session {
     /// Overrides that order for an observer's session of high-traffic partitions.
     pub(crate) fair_queue: Option<Box<FairQueue>>,
     pub(crate) idle: IdlePartitions,
-    /// The active partitions that may become idle after the current response.
+    /// Includes every parked partition.
+    parked: BTreeSet<TopicPartition>,
+    /// From when a fetch reads the parked partitions again, in monotonic milliseconds.
+    unpark_ms: u64,
+    /// The current fetch is a follower's pipelined one.
+    may_park: bool,
+    /// The active partitions that may become idle or parked after the current response.
     pub(super) idle_candidates: Vec<IdlePartition>,
     /// The session's memory, as counted against the cache's limit.
     pub(super) charge: Charge,
@@ -78,6 +107,9 @@ impl Session {
             next_read_order: 0,
             fair_queue: matches!(sender, FetchSender::Observer).then(Box::default),
             idle: IdlePartitions::new(id),
+            parked: BTreeSet::new(),
+            unpark_ms: 0,
+            may_park: false,
             idle_candidates: Vec::new(),
             charge: Charge::default(),
         }
@@ -93,16 +125,15 @@ impl Session {
     pub(crate) fn partitions_to_read(&mut self, is_pipelined: bool) -> Vec<(TopicPartition, FetchPosition)> {
         assert_eq!(self.active.len() + self.idle.len(), self.partitions.len(), "a partition is either active or idle");
         let is_quiet_queue = self.requester.as_ref().is_some_and(|it| it.sender == FetchSender::QuietObserver);
+        let is_follower = self.requester.as_ref().is_some_and(|it| matches!(it.sender, FetchSender::Replica { .. }));
+        self.may_park = is_pipelined && is_follower;
 
         let with_position = |partition: &TopicPartition| {
             let cached = self.partitions.get_mut(partition)?;
-            let mut position = cached.position;
+            cached.has_joined = false;
+            let position = if is_pipelined { cached.continued_position() } else { cached.position };
             if is_pipelined {
                 marks::reached!("leader: a fetch continued the one before it");
-                if let Some(end) = cached.records_end {
-                    (position.fetch_offset, position.last_fetched_epoch) = (end.offset, end.epoch);
-                }
-                position.high_watermark = position.high_watermark.max(cached.high_watermark);
             } else {
                 cached.records_end = None;
                 // An observer's fetch for low-traffic partitions gets no records of a partition that is far behind,
@@ -128,6 +159,9 @@ impl Session {
     pub(super) fn set_position(&mut self, partition: TopicPartition, position: FetchPosition, outbox: &mut Outbox) {
         match self.partitions.get_mut(&partition) {
             Some(cached) if cached.position == position => {}
+            Some(cached) if cached.is_parked() && position.differs_only_in_progress(&cached.position) => {
+                (cached.position, cached.omitted_count) = (position, 0);
+            }
             Some(cached) => {
                 // The follower discards the responses in flight from another leader epoch.
                 cached.records_end.take_if(|_| position.current_leader_epoch != cached.position.current_leader_epoch);
@@ -146,6 +180,7 @@ impl Session {
                     read_order: self.next_read_order,
                     omitted_count: 0,
                     watch: None,
+                    has_joined: false,
                 };
                 self.next_read_order += 1;
                 self.active.insert(cached.read_order, partition.clone());
@@ -157,6 +192,7 @@ impl Session {
     /// Removes a partition that a request lists as forgotten.
     pub(super) fn forget(&mut self, partition: &TopicPartition, outbox: &mut Outbox) {
         self.fair_queue.iter_mut().for_each(|queue| queue.forget(partition));
+        self.parked.remove(partition);
         match self.partitions.remove(partition) {
             Some(CachedPartition { watch: Some(watch), .. }) => self.idle.unwatch(watch, outbox),
             Some(CachedPartition { read_order, .. }) => _ = self.active.remove(&read_order),
@@ -180,19 +216,31 @@ impl Session {
         }
 
         // Until the follower confirms the records in flight, the offset to read depends on whether a fetch is pipelined. A watch has only
-        // one offset, so the partition stays active.
+        // one offset, so the partition does not become idle.
         let position = cached.position;
         let confirmed = OffsetAndEpoch { offset: position.fetch_offset, epoch: position.last_fetched_epoch };
         let is_confirmed = cached.records_end.is_none_or(|end| end == confirmed);
         cached.omitted_count = if is_included || !is_confirmed { 0 } else { cached.omitted_count + 1 };
+
+        // A partition is parked after an empty read, so one that has records for every fetch stays active. One that has joined is
+        // known not to, but its result counts as a read only if it has records.
+        let should_park = self.may_park
+            && cached.records_end.is_some()
+            && !outcome.must_respond
+            && outcome.has_records == cached.has_joined;
+
+        let sent = outcome.offsets;
         if cached.omitted_count == EMPTY_FETCHES_MAX {
             cached.omitted_count = 0;
-            self.idle_candidates.push(IdlePartition { partition: partition.clone(), position, sent: outcome.offsets });
+            self.idle_candidates.push(IdlePartition { partition: partition.clone(), position, sent, is_parked: false });
+        } else if should_park {
+            let position = cached.continued_position();
+            self.idle_candidates.push(IdlePartition { partition: partition.clone(), position, sent, is_parked: true });
         }
         is_included
     }
 
-    /// Makes an active partition idle.
+    /// Makes an active partition idle or parked.
     pub(super) fn watch(
         &mut self,
         partition: TopicPartition,
@@ -202,7 +250,28 @@ impl Session {
     ) {
         let Some(cached) = self.partitions.get_mut(&partition) else { return };
         assert!(self.active.remove(&cached.read_order).is_some(), "{partition:?} is idle already");
-        (cached.watch, cached.records_end) = (Some(self.idle.watch(partition, location, fetch, outbox)), None);
+        if fetch.is_parked {
+            marks::reached!("leader: a busy partition was parked");
+            self.parked.insert(partition.clone());
+        } else {
+            cached.records_end = None;
+        }
+        cached.watch = Some(self.idle.watch(partition, location, fetch, outbox));
+    }
+
+    /// Makes the parked partitions active if the next fetch has to read them. One that is not pipelined must, because it does not
+    /// continue where their watches do, and its offsets are the follower's acknowledgement.
+    pub(super) fn unpark(&mut self, is_pipelined: bool, now_ms: u64, outbox: &mut Outbox) {
+        if is_pipelined && now_ms < self.unpark_ms {
+            return;
+        }
+        self.unpark_ms = now_ms + PARKED_MS_MAX;
+        for partition in std::mem::take(&mut self.parked) {
+            if let Some(watch) = self.partitions.get(&partition).filter(|it| it.is_parked()).and_then(|it| it.watch) {
+                self.idle.unwatch(watch, outbox);
+                self.activate(partition);
+            }
+        }
     }
 
     /// Makes a partition active after its watch has ended. Returns its position, and the offsets that the client has.
@@ -210,7 +279,9 @@ impl Session {
         let cached = self.partitions.get_mut(&partition)?;
         assert!(cached.watch.take().is_some(), "{partition:?} is active already");
         self.active.insert(cached.read_order, partition);
-        Some((cached.position, cached.sent?))
+        cached.has_joined = true;
+        let position = if cached.records_end.is_some() { cached.continued_position() } else { cached.position };
+        Some((position, cached.sent?))
     }
 
     pub(super) fn activate_all(&mut self, outbox: &mut Outbox) {

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::io::{LeaderEpoch, Offset, PartitionEpoch};
-use crate::limits::SESSION_EVICTION_MS;
+use crate::limits::{PARKED_MS_MAX, SESSION_EVICTION_MS};
+use crate::partition::request::{DownloadWait, FetchClient, FetchParams};
 use crate::replication::session::OffsetAndEpoch;
 
 const CONSUMER: FetchSender = FetchSender::LeaderOnlyConsumer;
@@ -66,6 +67,47 @@ fn a_pipelined_fetch_reads_from_the_end_of_the_previous_response() {
     let expected = FetchPosition { last_fetched_epoch: LeaderEpoch(2), high_watermark: Offset(5), ..at(9) };
     assert_eq!(session.partitions_to_read(true)[0].1, expected);
     assert_eq!([false, true].map(|pipelined| session.partitions_to_read(pipelined)[0].1.fetch_offset), [Offset(0); 2]);
+}
+
+#[test]
+fn a_parked_partition_is_skipped_until_a_fetch_is_late_or_not_pipelined() {
+    let follower = || Requester { sender: FetchSender::Replica { id: 2, broker_epoch: 1 }, ..requester() };
+    let records_end = Some(OffsetAndEpoch { offset: Offset(9), epoch: LeaderEpoch(2) });
+    let records = FetchOutcome { has_records: true, records_end, ..UNCHANGED };
+
+    for (is_pipelined, now_ms, listed, expected) in [
+        (true, PARKED_MS_MAX - 1, FetchPosition { durable_offset: Offset(9), ..at(9) }, None),
+        (true, PARKED_MS_MAX, START, Some(9)),
+        (true, 0, FetchPosition { log_start_offset: Offset(1), ..START }, Some(9)),
+        (false, 0, START, Some(0)),
+    ] {
+        let sessions = &mut cache(1);
+        let id = sessions.open(&follower().sender, vec![(partition(0), START, records)], 0);
+        sessions.unpark(id, true, 0);
+        sessions.update(id, 1, follower(), Vec::new(), &[], 0).unwrap().unwrap().partitions_to_read(true);
+        sessions.filter_response(id, 1, &[(partition(0), UNCHANGED)]).unwrap();
+
+        let IdlePartition { position, sent, is_parked, .. } = sessions.take_idle_candidates(id).remove(0);
+        assert_eq!((position.fetch_offset, is_parked), (Offset(9), true));
+        let params = FetchParams {
+            offset: 9,
+            bytes_max: 100,
+            shard_bytes_max: 100,
+            current_leader_epoch: -1,
+            last_fetched_epoch: 2,
+            bytes_min: 1,
+            min_one_batch: false,
+            read_committed: false,
+            client: FetchClient::LeaderOnlyConsumer,
+            download_wait: DownloadWait::Never,
+        };
+        let location = (ShardId(0), PartitionKey { topic: Uuid::ZERO, index: 0 });
+        sessions.watch(id, partition(0), location, IdleFetch { params, sent, partition_epoch: -1, is_parked });
+
+        sessions.unpark(id, is_pipelined, now_ms);
+        let session = sessions.update(id, 2, follower(), vec![(partition(0), listed)], &[], now_ms).unwrap().unwrap();
+        assert_eq!(session.partitions_to_read(is_pipelined).first().map(|(_, it)| it.fetch_offset.0), expected);
+    }
 }
 
 #[test]

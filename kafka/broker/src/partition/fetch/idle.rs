@@ -3,6 +3,9 @@
 //! A session (`connections/sessions/idle.rs`) stops fetching a partition that has returned nothing for a while, and leaves a watch at
 //! the shard that owns it. The watch stays valid for as long as repeating the fetch would return nothing new, and would not change the
 //! leader's view of a follower. Then it fires once, and the session fetches the partition again.
+//!
+//! The watch of a follower's *parked* partition (`connections/sessions/session.rs`) is weaker. It ignores the high watermark and the
+//! leader's view of the follower, and a heartbeat does not count for it.
 
 use super::read::peek_offsets;
 use crate::io::{PartitionEpoch, ShardId};
@@ -28,6 +31,8 @@ pub(crate) struct IdleFetch {
     pub(crate) sent: SentOffsets,
     /// The partition epoch in the image from which `params` was derived, or -1.
     pub(crate) partition_epoch: i32,
+    /// The follower may not have acknowledged the records below the fetch offset yet.
+    pub(crate) is_parked: bool,
 }
 
 /// A message from a session to a shard that owns some of its partitions.
@@ -225,20 +230,27 @@ impl IdleWatch {
 
     /// Whether repeating the fetch would still have no effect.
     fn is_valid<S: Storage>(&self, store: &mut S, partition: &Partition<S::Chunk>) -> bool {
-        let IdleFetch { params, sent, partition_epoch } = &self.fetch;
+        let IdleFetch { params, sent, partition_epoch, is_parked } = &self.fetch;
+        if PartitionEpoch(*partition_epoch) != partition.metadata.partition_epoch() {
+            return false;
+        }
+        if *is_parked {
+            return peek_offsets(store, partition, params).is_some_and(|now| now.log_start == sent.log_start);
+        }
+
         let acknowledges_nothing = match &params.client {
             FetchClient::Follower(fetch) => {
                 partition.leader().is_ok_and(|leader| leader.is_idle_fetch(fetch, partition.offsets.log_end()))
             }
             FetchClient::LeaderOnlyConsumer | FetchClient::Consumer { .. } => true,
         };
-        acknowledges_nothing
-            && PartitionEpoch(*partition_epoch) == partition.metadata.partition_epoch()
-            && peek_offsets(store, partition, params) == Some(*sent)
+        acknowledges_nothing && peek_offsets(store, partition, params) == Some(*sent)
     }
 
     fn apply_heartbeat(&self, status: &mut ReplicaStatus, session: &IdleSession) {
-        if let (Some(leader), Some(id)) = (status.as_leader_mut(), self.follower()) {
+        if let (Some(leader), Some(id)) = (status.as_leader_mut(), self.follower())
+            && !self.fetch.is_parked
+        {
             leader.record_idle_fetch(id, session.heartbeat_ms);
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! For Ringlog's own crates. Unsupported: it can change in any release, although the bytes cannot.
 
+pub mod acknowledgement;
 pub mod calls;
 pub mod fetch;
 pub mod state;

@@ -18,7 +18,7 @@
 //! calls the tiering service.
 //!
 //! Two test hooks appear all along these paths. `marks::reached!` is a coverage point of the simulator.
-//! `marks::planted!` switches on a deliberate bug that the tests must catch, and is false in a normal build.
+//! `marks::injected_bug!` enables a bug that the tests must catch, and is false in a normal build.
 
 mod broker_reserve;
 mod cluster;

@@ -1,7 +1,7 @@
 //! Two kinds of marks in production code, for the simulator's own examination.
 //!
 //! [`reached!`] says that a rare state was seen: a campaign that never reached it proves nothing about it. A mark costs one
-//! relaxed load after its first hit. [`planted!`] guards a bug of one line: it is `false`, and its branch is gone, unless
+//! relaxed load after its first hit. [`injected_bug!`] guards a one-line bug: it is `false`, and its branch is gone, unless
 //! the whole build was made with `--cfg planted`; then one bug at a time can be switched on, to see that it is caught.
 //! The lists of both live in `sim`, whose tests hold them against the sources.
 
@@ -58,7 +58,7 @@ macro_rules! reached {
 
 /// True while the bug of this name is planted; never without `--cfg planted`.
 #[macro_export]
-macro_rules! planted {
+macro_rules! injected_bug {
     ($name:literal) => {
         cfg!(planted) && $crate::is_planted($name)
     };
@@ -73,7 +73,7 @@ pub fn plant(name: Option<&'static str>) {
     PLANTED.set(name);
 }
 
-/// See [`planted!`].
+/// See [`injected_bug!`].
 pub fn is_planted(name: &str) -> bool {
     static WHOLE_PROCESS: OnceLock<Option<String>> = OnceLock::new();
     let whole = || WHOLE_PROCESS.get_or_init(|| std::env::var(PLANTED_VARIABLE).ok()).as_deref() == Some(name);
@@ -97,7 +97,7 @@ mod tests {
     fn a_bug_is_planted_on_one_thread_at_a_time() {
         plant(Some("a test's bug"));
         assert!(is_planted("a test's bug") && !is_planted("another"));
-        assert_eq!(planted!("a test's bug"), cfg!(planted));
+        assert_eq!(injected_bug!("a test's bug"), cfg!(planted));
         plant(None);
         assert!(!is_planted("a test's bug"));
     }

@@ -220,7 +220,7 @@ impl<T> Endpoint<T> {
             outbox.drain_overflow();
             if std::mem::take(&mut outbox.pushed) {
                 mailbox.ready.set(me);
-                if mailbox.park.must_wake() && !marks::planted!("engine: lose a wake-up") {
+                if mailbox.park.must_wake() && !marks::injected_bug!("engine: lose a wake-up") {
                     wake(shard(to));
                 }
             }

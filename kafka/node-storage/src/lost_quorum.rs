@@ -137,7 +137,7 @@ impl Survivor {
         log.run(save_state).await?;
         log.run(append).await?;
         log.note_membership(Membership { kraft_version: 1, is_only_voter: true });
-        if !marks::planted!("recover: report success before the flush") {
+        if !marks::injected_bug!("recover: report success before the flush") {
             log.run(flush).await?;
         }
         Ok(())

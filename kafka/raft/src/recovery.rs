@@ -67,7 +67,7 @@ impl Recovery {
     pub fn with_log_end_before_loss(self, end: OffsetAndEpoch) -> Self {
         Recovery {
             log_end_before_loss: Some(end)
-                .filter(|_| !marks::planted!("quorum: forget what a damaged log had acknowledged")),
+                .filter(|_| !marks::injected_bug!("quorum: forget what a damaged log had acknowledged")),
             ..self
         }
     }

@@ -45,7 +45,7 @@ impl TimeoutExtension {
     /// The time to add to a timeout. An outstanding operation already counts, so the first slow flush causes no
     /// election.
     pub(crate) fn ms(&self, now_ms: u64) -> u64 {
-        if marks::planted!("quorum: keep short timeouts on slow disks") {
+        if marks::injected_bug!("quorum: keep short timeouts on slow disks") {
             return 0;
         }
         let busy_ms = self.busy_since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));

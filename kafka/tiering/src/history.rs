@@ -86,7 +86,7 @@ impl Renewal {
                 // A copy that has taken this history over has drawn later tokens.
                 let is_behind =
                     self.may_adopt && self.written.is_none_or(|written| found.token.offset < written.offset);
-                let is_own = self.knows(found.token) || marks::planted!("tiering: take over another history");
+                let is_own = self.knows(found.token) || marks::injected_bug!("tiering: take over another history");
                 (is_own || is_behind, (is_own && self.is_confirmed) || (place != 0 && found.place == place))
             }
         };

@@ -47,7 +47,7 @@ impl<R> EngineStore<R> {
 
         // The journal may still hold batches of the removed log, which must not be replayed into this one.
         if self.removed_logs.remove(&key).is_some()
-            && !marks::planted!("follower: inherit the journal of an earlier log")
+            && !marks::injected_bug!("follower: inherit the journal of an earlier log")
         {
             self.logs.supersede(id);
         }

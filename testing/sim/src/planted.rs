@@ -377,7 +377,7 @@ mod tests {
     #[test]
     fn the_list_is_what_is_planted() {
         let listed: BTreeSet<String> = PLANTED.iter().map(|name| (*name).to_owned()).collect();
-        assert_eq!(crate::reach::literals("planted!(\""), listed);
+        assert_eq!(crate::reach::literals("injected_bug!(\""), listed);
         assert!(SCRIPTS.iter().flat_map(|(_, bugs)| *bugs).chain(KNOWN_MISSES).all(|bug| listed.contains(*bug)));
     }
 

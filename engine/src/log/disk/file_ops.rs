@@ -24,7 +24,7 @@ pub(crate) async fn sync_dir(io: &Io, path: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn start_sync_dir(io: &Io, path: &Path) -> Option<OpFuture> {
-    let skipped = marks::planted!("engine: skip the directory sync");
+    let skipped = marks::injected_bug!("engine: skip the directory sync");
     (!skipped).then(|| io.call(Op::SyncDir { path: path.to_owned() }))
 }
 
@@ -176,7 +176,7 @@ pub async fn replace(io: &Io, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
 
 async fn write_and_rename(io: &Io, temporary: &Path, path: &Path, bytes: Vec<u8>) -> io::Result<()> {
     let file = write_new(io, temporary, bytes).await?;
-    if !marks::planted!("engine: rename before the sync") {
+    if !marks::injected_bug!("engine: rename before the sync") {
         sync_data(io, &file).await?;
     }
     drop(file);

@@ -13,18 +13,18 @@ use std::path::Path;
 /// Whether the segment of `index` may continue at `base_offset`, which is above its end offset. If not, it has to be
 /// rolled.
 pub(crate) fn allows_gap(index: &SegmentIndex, base_offset: i64) -> bool {
-    let takes_gaps = index.begins_with_gap() || marks::planted!("engine: write a gap into any segment");
+    let takes_gaps = index.begins_with_gap() || marks::injected_bug!("engine: write a gap into any segment");
     // A torn write may zero the leading bytes of a base offset. The result must be below the end offset, so that it
     // cannot pass for a gap.
     let is_torn_write_detectable = significant_bytes(base_offset) == significant_bytes(index.end_offset)
-        || marks::planted!("engine: treat a torn base offset as a gap");
+        || marks::injected_bug!("engine: treat a torn base offset as a gap");
     index.batches == 0 || (takes_gaps && is_torn_write_detectable)
 }
 
 /// Durably creates `ringlog.gaps` in a partition directory. An existing one is flushed too, because a killed process
 /// may have left it.
 pub(crate) async fn create_gaps_file(io: &Io, dir: &Path) -> io::Result<()> {
-    if marks::planted!("engine: forget that a log has gaps") {
+    if marks::injected_bug!("engine: forget that a log has gaps") {
         return Ok(());
     }
     drop(OpenFile::open(io, &dir.join(names::GAPS), OpenMode::Write).await?);

@@ -179,7 +179,7 @@ impl SegmentIndex {
     /// Where to start scanning for the batch that contains `offset`.
     pub(crate) fn start_before(&self, offset: i64) -> ScanStart {
         let after = self.entries.partition_point(|entry| self.offset_at(entry) <= offset);
-        let after = if marks::planted!("engine: start a read one index entry late") { after + 1 } else { after };
+        let after = if marks::injected_bug!("engine: start a read one index entry late") { after + 1 } else { after };
         self.start_at(self.entries.get(after.saturating_sub(1)))
     }
 

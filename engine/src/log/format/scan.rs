@@ -142,7 +142,7 @@ pub(crate) fn parse_batch(bytes: &[u8], remaining: u64, expected: i64, gaps: boo
         return Parsed::Bad(Stop::BadHeader(format!("magic {}", header.magic)));
     }
     let fits = header.base_offset == expected || (header.base_offset > expected && gaps);
-    if !fits && !marks::planted!("engine: trust a stale recycled block") {
+    if !fits && !marks::injected_bug!("engine: trust a stale recycled block") {
         return Parsed::Bad(Stop::WrongOffset { got: header.base_offset, expected });
     }
 
@@ -161,7 +161,7 @@ pub(crate) fn parse_batch(bytes: &[u8], remaining: u64, expected: i64, gaps: boo
 
     match BatchView::parse(&bytes[..size]) {
         Err(error) => Parsed::Bad(Stop::BadHeader(error.to_string())),
-        Ok((view, _)) if view.check_crc().is_err() && !marks::planted!("engine: trust a torn batch") => {
+        Ok((view, _)) if view.check_crc().is_err() && !marks::injected_bug!("engine: trust a torn batch") => {
             Parsed::Bad(Stop::BadCrc)
         }
         Ok((view, _)) => Parsed::Batch(view),
@@ -300,7 +300,7 @@ impl Scan<'_> {
         let takes_gaps = || {
             self.index.batches == 0
                 || self.index.begins_with_gap()
-                || marks::planted!("engine: accept a gap in any segment")
+                || marks::injected_bug!("engine: accept a gap in any segment")
         };
         self.limits.gaps || (self.limits.has_gaps_file && takes_gaps())
     }

@@ -49,7 +49,7 @@ pub(crate) fn choose(segments: &[Candidate], wall: Wall, config: &LogConfig) -> 
     });
     let remove = expired.count();
     let inactive = segments.len().saturating_sub(1);
-    let remove = if marks::planted!("engine: retention deletes one segment too many") {
+    let remove = if marks::injected_bug!("engine: retention deletes one segment too many") {
         inactive.min(remove + 1)
     } else {
         remove

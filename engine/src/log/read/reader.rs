@@ -239,7 +239,7 @@ impl DiskReader {
         }
 
         let has_reached_offset = found.has_reached_offset
-            && !(found.slices.is_empty() && marks::planted!("engine: skip a batch that does not fit"));
+            && !(found.slices.is_empty() && marks::injected_bug!("engine: skip a batch that does not fit"));
         Ok(has_reached_offset.then_some(found.slices))
     }
 

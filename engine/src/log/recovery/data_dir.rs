@@ -189,7 +189,7 @@ pub async fn scan_data_dir_keeping(
     }
 
     // Restore the directories and segments whose creation is only in the journal, so that the listing includes them.
-    if !marks::planted!("engine: forget the creations in the journal") && recreate(io, path, &journals).await? {
+    if !marks::injected_bug!("engine: forget the creations in the journal") && recreate(io, path, &journals).await? {
         entries = file_ops::list(io, path).await.map_err(failed)?;
     }
 
@@ -201,7 +201,7 @@ pub async fn scan_data_dir_keeping(
     let mut unknown = HashMap::new();
     for entry in entries.into_iter().filter(|entry| entry.name != names::PRIVATE) {
         let dir = path.join(&entry.name);
-        if !entry.is_dir || (entry.is_link && marks::planted!("engine: skip symlinked directories")) {
+        if !entry.is_dir || (entry.is_link && marks::injected_bug!("engine: skip symlinked directories")) {
             if names::is_partition_dir(&entry.name) {
                 let what = if entry.is_link { "a link that does not point to a directory" } else { "not a directory" };
                 tracing::warn!("{} has a partition's name and is {what}: it is ignored", dir.display());
@@ -242,7 +242,9 @@ pub async fn scan_data_dir_keeping(
         log.hints.closed_by_kafka = closed_by_kafka;
         // Kafka's checkpoints identify logs by name, and are not updated. A native log has replaced the one that they
         // describe.
-        if log.hints.origin.is_none() || marks::planted!("engine: trust Kafka's offsets of a log with the same name") {
+        if log.hints.origin.is_none()
+            || marks::injected_bug!("engine: trust Kafka's offsets of a log with the same name")
+        {
             let key = (log.topic.clone(), log.partition);
             log.hints.start = log.hints.start.or_else(|| starts.get(&key).copied());
             log.hints.first_dirty = cleaned.get(&key).copied();

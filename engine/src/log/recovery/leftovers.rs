@@ -30,7 +30,7 @@ pub(crate) async fn finish(
         && !last.is_empty()
         && !hints.covers_no_batch()
         && checkpoint.is_none_or(|checkpoint| checkpoint.gaps_below < end);
-    if !hints.clean && !was_idle && !marks::planted!("engine: skip the directory sync after a kill") {
+    if !hints.clean && !was_idle && !marks::injected_bug!("engine: skip the directory sync after a kill") {
         file_ops::sync_dir(io, dir).await?;
     }
     Ok(checkpoint)

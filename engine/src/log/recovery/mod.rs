@@ -292,7 +292,7 @@ async fn load_newest_snapshot(
     let mut kept = Vec::new();
     for &upto in offsets.iter().rev() {
         let path = names::snapshot(&name.dir, upto);
-        if upto > *segments.end() && !marks::planted!("engine: keep a snapshot above the end") {
+        if upto > *segments.end() && !marks::injected_bug!("engine: keep a snapshot above the end") {
             file_ops::unlink(io, &path).await?;
             continue;
         }

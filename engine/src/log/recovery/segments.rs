@@ -456,7 +456,7 @@ impl RecoveredSegments {
     /// Reports a log that has no segment, although its checkpoint has records.
     fn report_missing(&mut self, name: &LogName, hints: &RecoverHints) {
         let missing =
-            hints.missing_from(0).filter(|_| !marks::planted!("engine: treat a missing segment as the log end"));
+            hints.missing_from(0).filter(|_| !marks::injected_bug!("engine: treat a missing segment as the log end"));
         let Some(offsets) = missing else { return };
         let (lost, (file, damage)) = RecoveredSegment::missing(name, &offsets);
         let reason = format!("offset {}: {}", offsets.start, damage.reason);

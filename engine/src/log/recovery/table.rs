@@ -153,14 +153,14 @@ pub(crate) fn decide(observed: Observed) -> Action {
 }
 
 fn decide_by_neighbor(mut observed: Observed) -> Action {
-    observed.below_recovery_point &= !marks::planted!("engine: truncate corruption like a torn tail");
+    observed.below_recovery_point &= !marks::injected_bug!("engine: truncate corruption like a torn tail");
     match (observed.end, observed.neighbor) {
         (End::OldFormat, Neighbor::Last) => Action::ReadOnly,
         (End::OldFormat, _) => Action::Keep,
         (_, Neighbor::Overlaps) => Action::ReadOnly,
         (End::Clean, Neighbor::Contiguous) => Action::Keep,
         (End::Torn, Neighbor::Contiguous) => Action::Cut,
-        (End::Clean, Neighbor::Last) if marks::planted!("engine: treat a missing segment as the log end") => {
+        (End::Clean, Neighbor::Last) if marks::injected_bug!("engine: treat a missing segment as the log end") => {
             Action::Keep
         }
         (End::Clean, Neighbor::Last) if observed.below_recovery_point => Action::ReadOnly,

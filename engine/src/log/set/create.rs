@@ -93,7 +93,8 @@ impl LogSet {
         // recycled file is unsafe.
         let (base, has_gap) = (log.writers[at].base, log.writers[at].needs_gaps_file);
         let path = names::segment(&log.name.dir, base);
-        let needs_zeros = (has_gap || may_hide_loss) && !marks::planted!("engine: write gaps into a recycled file");
+        let needs_zeros =
+            (has_gap || may_hide_loss) && !marks::injected_bug!("engine: write gaps into a recycled file");
         if !has_gap
             && !needs_zeros
             && let Some(spare) = log.spares.take_prepared()

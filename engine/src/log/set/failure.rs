@@ -42,7 +42,7 @@ impl IoFailure {
 
     fn shortage(&self) -> Option<Shortage> {
         let shortage = Shortage::of(&self.error);
-        shortage.filter(|_| !marks::planted!("engine: fail a log when descriptors run out"))
+        shortage.filter(|_| !marks::injected_bug!("engine: fail a log when descriptors run out"))
     }
 }
 

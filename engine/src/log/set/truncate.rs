@@ -84,7 +84,7 @@ impl LogSet {
 
         let next_epoch_start = log.epochs.entries().iter().find(|&&(known, _)| known > epoch).map(|&(_, start)| start);
         let next_epoch_start =
-            next_epoch_start.filter(|_| !marks::planted!("engine: truncate by the leader's epoch end alone"));
+            next_epoch_start.filter(|_| !marks::injected_bug!("engine: truncate by the leader's epoch end alone"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
         // The leader epoch cache clamps start offsets to the local log start offset. If the divergent epoch starts

@@ -64,7 +64,7 @@ impl LogSet {
         self.reads.segments.invalidate_log(log.id);
         // The old batches in a recycled file may be above the new start offset, where recovery would mistake them for
         // new ones.
-        if !marks::planted!("engine: recycle the files of a log that was emptied") {
+        if !marks::injected_bug!("engine: recycle the files of a log that was emptied") {
             self.tasks.unlink_spares(log.spares.take_all());
         }
 
@@ -110,9 +110,9 @@ impl LogSet {
     fn start_full_truncation_step(&self, log: &mut Log, step: FullTruncationStep) {
         let skips_checkpoint = match step {
             FullTruncationStep::DeleteFiles => {
-                marks::planted!("engine: empty a log without lowering its recovery point")
+                marks::injected_bug!("engine: empty a log without lowering its recovery point")
             }
-            FullTruncationStep::Restart => marks::planted!("engine: forget where an emptied log begins"),
+            FullTruncationStep::Restart => marks::injected_bug!("engine: forget where an emptied log begins"),
         };
         let checkpoint = (!skips_checkpoint).then_some(self.checkpoint_job(log.dir.log_dir, Some(log)));
         let (io, dir, stray_dir) = (self.io.clone(), log.name.dir.clone(), log.truncation.stray_dir.clone());

@@ -94,7 +94,7 @@ impl LogSet {
             }
 
             let start = plan.range.start;
-            let op = match plan.synced && !marks::planted!("engine: skip the data sync") {
+            let op = match plan.synced && !marks::injected_bug!("engine: skip the data sync") {
                 true => Op::WriteSynced { file, at: start, bufs },
                 false => Op::WriteV { file, at: start, bufs },
             };
@@ -142,7 +142,7 @@ impl LogSet {
         }
 
         let (base, upto) = (writer.base, writer.begin_sync());
-        if marks::planted!("engine: skip the data sync") {
+        if marks::injected_bug!("engine: skip the data sync") {
             return writer.end_sync(Some(upto));
         }
         let group_commit = self.begin_group_commit(log, index, None);
@@ -167,7 +167,7 @@ impl LogSet {
                 self.release_journal_pins(id, base);
                 self.flush_page_cache_if_due(id, base, range);
             }
-            Err(_) if marks::planted!("engine: ignore a failed write") => {
+            Err(_) if marks::injected_bug!("engine: ignore a failed write") => {
                 writer.record_write_completed(&range);
                 self.memory.record_written(writer.take_newly_written());
             }
@@ -193,12 +193,12 @@ impl LogSet {
     pub(super) fn handle_flush(&mut self, id: LogId, base: i64, upto: u64, result: io::Result<u32>) {
         let Some(writer) = self.logs.get_any_mut(id).and_then(|log| log.writer_mut(base)) else { return };
         match result {
-            Err(_) if marks::planted!("engine: treat a failed flush as a full disk") => {
+            Err(_) if marks::injected_bug!("engine: treat a failed flush as a full disk") => {
                 writer.end_sync(None);
                 self.handle_io_failure(id, IoFailure::new("write", base, io::ErrorKind::StorageFull.into()));
             }
             // Any failed flush may have lost data, even one that reports a full disk.
-            Err(error) if !marks::planted!("engine: ignore a failed flush") => {
+            Err(error) if !marks::injected_bug!("engine: ignore a failed flush") => {
                 writer.end_sync(None);
                 self.mark_unwritable(id, &IoFailure::new("write", base, error));
             }

@@ -16,7 +16,7 @@ impl Log {
         let recovery_point = if is_flushed { self.offsets.durable() } else { self.recovery_point() };
         let start = self.offsets.log_start().min(recovery_point);
 
-        let durable = match marks::planted!("engine: checkpoint the log end as durable") {
+        let durable = match marks::injected_bug!("engine: checkpoint the log end as durable") {
             true => self.offsets.end(),
             false => recovery_point,
         };
@@ -33,7 +33,7 @@ impl Log {
 
     pub(crate) fn recovery_point(&self) -> i64 {
         if let Some(recovery_point) = self.truncation.old_recovery_point
-            && !marks::planted!("engine: checkpoint an offset in a gap during a truncation")
+            && !marks::injected_bug!("engine: checkpoint an offset in a gap during a truncation")
         {
             return recovery_point;
         }

@@ -113,7 +113,9 @@ impl LogStatus {
                 Err(AppendError::Exhausted(need.shortage))
             }
             LogStatus::Unwritable => Err(AppendError::Unwritable),
-            LogStatus::Switching { .. } if marks::planted!("engine: append while a log switches directories") => Ok(()),
+            LogStatus::Switching { .. } if marks::injected_bug!("engine: append while a log switches directories") => {
+                Ok(())
+            }
             LogStatus::Truncating { cause: TruncationCause::Requested, .. } | LogStatus::Switching { .. } => {
                 Err(AppendError::Busy)
             }

@@ -34,7 +34,7 @@ impl ExpectedFile {
             Ok(matches) => !matches,
             Err(error) => error.kind() == io::ErrorKind::NotFound,
         };
-        is_lost && !marks::planted!("node: ignore an unlinked segment")
+        is_lost && !marks::injected_bug!("node: ignore an unlinked segment")
     }
 
     async fn matches(&self, io: &Io, path: &Path) -> io::Result<bool> {

@@ -190,7 +190,7 @@ impl TailCache {
     /// here, because it may not be on disk yet.
     pub(crate) fn cover_gap(&mut self, gap: Range<i64>) {
         if let Some(chunk) = self.chunks.back_mut()
-            && !marks::planted!("engine: read from disk after a gap")
+            && !marks::injected_bug!("engine: read from disk after a gap")
         {
             chunk.base_offset = chunk.base_offset.min(gap.start);
         }

@@ -495,7 +495,7 @@ impl SegmentWriter {
     /// Advances the durable position past the completed writes and flushes, and returns the durable offset.
     pub(crate) fn advance_durable(&mut self, needs_fsync: bool) -> i64 {
         let upto = match self.creation {
-            CreationState::Done if marks::planted!("engine: acknowledge before the write") => self.appended,
+            CreationState::Done if marks::injected_bug!("engine: acknowledge before the write") => self.appended,
             CreationState::Done => self.durable_position(needs_fsync),
             // Until the file exists durably, only a journal that has the segment from its first byte can restore it.
             _ if self.journal.from == 0 => self.journal.durable,

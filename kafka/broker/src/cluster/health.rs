@@ -140,7 +140,7 @@ impl Watchdog {
             }
 
             dir.due_ms = u64::MAX;
-            if !marks::planted!("node: keep leading on a hanging disk") {
+            if !marks::injected_bug!("node: keep leading on a hanging disk") {
                 dir.health = DirHealth::Hanging;
                 tracing::error!(
                     "log directory {} hangs: a flush has not completed in {HANGING_AFTER_MS} ms. Writes to its partitions \

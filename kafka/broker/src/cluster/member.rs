@@ -309,7 +309,7 @@ impl Member {
             is_unwritable: !settings.log_dirs.iter().zip(&health.dirs).enumerate().any(takes_partitions),
             is_hanging: health.has(DirHealth::Hanging),
             latency_ms: flush_latency_ms,
-            is_cut_off: health.is_cut_off,
+            has_unreachable_peers: health.has_unreachable_peers,
         };
         let encode = move |writer: &mut protocol::Writer, version| {
             request.offline_log_dirs.retain(|_| version >= 1);

@@ -156,7 +156,7 @@ impl MetadataReplica {
         let Some(effect) = self.quorum.poll_effect() else { return Ok(None) };
         match &effect {
             Effect::Disk(DiskOp::Append(batches)) => self.keep(batches),
-            Effect::Disk(DiskOp::Truncate(_)) if marks::planted!("quorum: apply truncated records") => {}
+            Effect::Disk(DiskOp::Truncate(_)) if marks::injected_bug!("quorum: apply truncated records") => {}
             Effect::Disk(DiskOp::Truncate(offset)) => self.unapplied.retain(|(end, _)| end <= offset),
             Effect::Disk(DiskOp::Reset(_)) => self.unapplied.clear(),
             Effect::Disk(DiskOp::WriteSnapshot { position, bytes }) => {

@@ -75,7 +75,7 @@ impl Neighbours {
         self.0.iter().filter(|it| it.is_unreachable).map(|it| it.peer.0).collect()
     }
 
-    pub(crate) fn is_cut_off(&self) -> bool {
+    pub(crate) fn has_unreachable_peers(&self) -> bool {
         !self.0.is_empty() && self.0.iter().all(|it| it.is_unreachable || it.cannot_reach_us)
     }
 }
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     /// Whether broker 1 is isolated after `seconds` in which each peer gives this `response`.
-    fn is_cut_off(brokers: i32, seconds: u64, response: fn(i32) -> Option<bool>) -> bool {
+    fn has_unreachable_peers(brokers: i32, seconds: u64, response: fn(i32) -> Option<bool>) -> bool {
         let mut neighbours = Neighbours::default();
         neighbours.follow(1, &Vec::from_iter((1..=brokers).map(|id| (id, 0))), 0);
         for now_ms in (0..=seconds).map(|second| second * 1_000) {
@@ -93,15 +93,15 @@ mod tests {
                 neighbours.probed(peer, response(peer.0), 5_000, now_ms);
             }
         }
-        neighbours.is_cut_off()
+        neighbours.has_unreachable_peers()
     }
 
     #[test]
     fn a_broker_is_cut_off_when_both_links_stay_broken() {
-        assert!(is_cut_off(3, 5, |_| None));
-        assert!(is_cut_off(5, 1, |id| Some([2, 5].contains(&id))));
-        assert!(!is_cut_off(3, 4, |_| None));
-        assert!(!is_cut_off(3, 9, |id| (id == 2).then_some(false)));
-        assert!(!is_cut_off(2, 9, |_| None));
+        assert!(has_unreachable_peers(3, 5, |_| None));
+        assert!(has_unreachable_peers(5, 1, |id| Some([2, 5].contains(&id))));
+        assert!(!has_unreachable_peers(3, 4, |_| None));
+        assert!(!has_unreachable_peers(3, 9, |id| (id == 2).then_some(false)));
+        assert!(!has_unreachable_peers(2, 9, |_| None));
     }
 }

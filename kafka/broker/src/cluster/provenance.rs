@@ -1,5 +1,5 @@
 //! What a Ringlog node says about itself and its metadata log, in a [tagged field](protocol::internal::tags::PROVENANCE) of its requests to the
-//! quorum. Kafka and releases up to 0.3 neither send nor read it. `membership::screen` acts on it.
+//! quorum. Kafka and releases up to 0.3 neither send nor read it. `membership::sender_checks` acts on it.
 //!
 //! ```text
 //! origin i64 | committed epoch i32 | committed offset i64 | count i8 | that many incarnation ids 16 | address        big-endian
@@ -16,7 +16,7 @@ pub(crate) const PROCESSES_MAX: usize = 8;
 
 /// The sender of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Provenance {
+pub(crate) struct SenderInfo {
     /// See [`LogOrigin`].
     pub(crate) origin: Option<u64>,
     /// The sender has the log up to here, and knows that it is committed.
@@ -54,7 +54,7 @@ impl LogOrigin {
     }
 }
 
-impl Provenance {
+impl SenderInfo {
     /// Writes the body of `request`, with this field where the version has tagged fields.
     pub(crate) fn encode(&self, request: Request<'_>, writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         let Some(count_at) = count_position(&request, version) else { return request.encode(writer, version) };
@@ -79,7 +79,7 @@ impl Provenance {
         request: &Request<'_>,
         body: &mut Reader<'_>,
         version: i16,
-    ) -> Result<Option<Provenance>, DecodeError> {
+    ) -> Result<Option<SenderInfo>, DecodeError> {
         let Some(count_at) = count_position(request, version) else { return Ok(None) };
         let Some(mut field) = tags::find(tags::PROVENANCE, body, count_at)? else { return Ok(None) };
 
@@ -89,7 +89,7 @@ impl Provenance {
         let processes = (0..count).map(|_| field.uuid()).collect::<Result<_, _>>()?;
         let rest = field.remaining();
         let address = Some(String::from_utf8_lossy(field.take(rest)?).into_owned()).filter(|it| !it.is_empty());
-        Ok(Some(Provenance { origin, committed, processes, address }))
+        Ok(Some(SenderInfo { origin, committed, processes, address }))
     }
 }
 
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn a_provenance_round_trips_and_leaves_each_request_as_it_was() {
-        let provenance = Provenance {
+        let provenance = SenderInfo {
             origin: Some(7),
             committed: OffsetAndEpoch { epoch: 3, offset: 90 },
             processes: vec![Uuid([5; 16]); PROCESSES_MAX],
@@ -145,7 +145,7 @@ mod tests {
             provenance.encode(request.clone(), &mut tagged, version).unwrap();
             request.clone().encode(&mut plain, version).unwrap();
 
-            let decode = |writer: &Writer| Provenance::decode(&request, &mut Reader::new(writer.as_bytes()), version);
+            let decode = |writer: &Writer| SenderInfo::decode(&request, &mut Reader::new(writer.as_bytes()), version);
             assert_eq!((decode(&tagged), decode(&plain)), (Ok(Some(provenance.clone())), Ok(None)), "{key:?}");
             assert_eq!(Request::decode(&mut Reader::new(tagged.as_bytes()), key, version), Ok(request));
         }

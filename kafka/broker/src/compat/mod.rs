@@ -120,6 +120,24 @@ pub(crate) mod in_config {
     pub use crate::config::value::InvalidValue as Refusal;
 }
 
+pub(crate) mod in_plan {
+    pub use crate::controller::plan::{ConfigChange as How, ConfigResource as Target};
+
+    use crate::controller::plan::{Plan, Rejection};
+
+    impl Plan {
+        #[doc(hidden)]
+        #[deprecated(note = "use `create_partitions`")]
+        pub fn grow_topic(&mut self, name: &str, count: i32, manual: Option<Vec<Vec<i32>>>) -> Result<(), Rejection> {
+            self.create_partitions(name, count, manual)
+        }
+    }
+}
+
+pub(crate) mod in_producer_ids {
+    pub use crate::controller::producer_ids::skip_past as pass;
+}
+
 pub(crate) mod in_controller {
     pub use crate::controller::{ChangeTicket as Ticket, ControllerOutput as Output};
     pub use crate::metadata::replay::ReplayError;

@@ -86,7 +86,7 @@ impl Authentication {
     /// Whether authentication is complete and the session has not expired.
     pub(crate) fn is_valid(&self, now_ms: u64) -> bool {
         let is_unexpired = self.session_expiry_ms.is_none_or(|ms| now_ms < ms)
-            || marks::planted!("access: never expire a SASL session");
+            || marks::injected_bug!("access: never expire a SASL session");
         matches!(self.state, SaslState::Complete) && is_unexpired
     }
 }

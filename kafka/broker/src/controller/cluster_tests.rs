@@ -3,7 +3,7 @@
 use super::Controller;
 use super::compare::LogReports;
 use super::limits::COMPARE_WAIT_MS;
-use super::plan::{How, Layout, NewTopic, Plan, Target};
+use super::plan::{ConfigChange, ConfigResource, Layout, NewTopic, Plan};
 use super::random::Random;
 use super::sessions::Sessions;
 use super::tests::settle;
@@ -224,11 +224,11 @@ fn replicas_with_full_disks_leave_the_isr_only_down_to_its_minimum() {
 fn a_broker_that_is_cut_off_leads_only_where_min_isr_needs_it() {
     let mut cluster = Cluster::new();
     for id in [1, 2] {
-        cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.is_cut_off = true;
+        cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.has_unreachable_peers = true;
     }
     cluster.heartbeat(1, |_| {}).unwrap();
     cluster.expect(1, &[1, 2, 3], &[]);
-    cluster.sessions.touch(cluster.plan.image(), 2, None, 0).disks.is_cut_off = false;
+    cluster.sessions.touch(cluster.plan.image(), 2, None, 0).disks.has_unreachable_peers = false;
     cluster.heartbeat(1, |_| {}).unwrap();
     cluster.expect(2, &[2, 3], &[]);
 }
@@ -281,7 +281,7 @@ fn a_hanging_disk_is_fenced_only_once_it_is_far_slower_than_the_others() {
     }
     for (latency_ms, is_alive) in [(6_000, true), (16_000, false)] {
         cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks =
-            DiskReport { is_unwritable: true, is_hanging: true, latency_ms, is_cut_off: false };
+            DiskReport { is_unwritable: true, is_hanging: true, latency_ms, has_unreachable_peers: false };
         cluster.heartbeat(1, |request| request.want_fence = true).unwrap();
         assert_eq!(cluster.plan.image().is_alive(1), is_alive);
     }
@@ -292,7 +292,7 @@ fn sessions_last_longer_only_while_the_controller_is_overloaded() {
     let expiry_ms = |disk_slack_ms, first_check_ms: u64| {
         let mut sessions = Cluster::new().sessions;
         (first_check_ms..10_000).step_by(50).find(|now_ms| {
-            sessions.allow_for_overload(disk_slack_ms, *now_ms);
+            sessions.extend_for_overload(disk_slack_ms, *now_ms);
             !sessions.expire(*now_ms).is_empty()
         })
     };
@@ -300,7 +300,7 @@ fn sessions_last_longer_only_while_the_controller_is_overloaded() {
 
     let mut sessions = Cluster::new().sessions;
     sessions.note_exited(2);
-    sessions.allow_for_overload(60_000, 0);
+    sessions.extend_for_overload(60_000, 0);
     assert_eq!((0..=30).flat_map(|check| sessions.expire(50 * check)).collect::<Vec<_>>(), [2]);
 }
 
@@ -447,7 +447,7 @@ fn a_zookeeper_broker_and_one_without_a_metadata_version_are_refused() {
 fn the_number_of_fetchers_is_dynamic() {
     let mut plan = Cluster::new().plan;
     let values = Values::from([("num.replica.fetchers".to_owned(), "2".to_owned())]);
-    plan.alter_configs(&Target::Broker(1), &How::Replace(values)).unwrap();
+    plan.alter_configs(&ConfigResource::Broker(1), &ConfigChange::Replace(values)).unwrap();
     assert_eq!(plan.image().settings().cluster.as_ref().unwrap().fetchers_from(plan.image().layers(), true), 2);
 }
 

@@ -229,7 +229,7 @@ fn choose_intact(replicas: &[Replica], reported: &[Candidate], policy: Policy) -
     let pool = || reported.iter().filter(|it| it.can_lead() && !(has_whole && it.log.lacks_start));
     let is_trusted = |it: &&Candidate| {
         it.log.completeness == ReportedCompleteness::Confirmed
-            || marks::planted!("controller: elect without comparing logs")
+            || marks::injected_bug!("controller: elect without comparing logs")
     };
     let whole = || eligible().filter(|it| it.can_lead() && !it.log.lacks_start);
 

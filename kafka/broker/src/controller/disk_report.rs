@@ -23,7 +23,7 @@ pub(crate) struct DiskReport {
     /// See [`Watchdog::latency_ms`](crate::cluster::health::Watchdog::latency_ms).
     pub(crate) latency_ms: u64,
     /// See [`neighbours`](crate::cluster::neighbours).
-    pub(crate) is_cut_off: bool,
+    pub(crate) has_unreachable_peers: bool,
 }
 
 impl DiskReport {
@@ -40,7 +40,7 @@ impl DiskReport {
 
         let mut field = vec![u8::from(self.is_unwritable), u8::from(self.is_hanging)];
         field.extend(self.latency_ms.to_be_bytes());
-        field.push(self.is_cut_off.into());
+        field.push(self.has_unreachable_peers.into());
         tags::append(tags::DISK_REPORT, &mut bytes, FIXED_BYTES, &field);
         writer.put_encoded(&bytes);
         Ok(())
@@ -55,7 +55,7 @@ impl DiskReport {
             is_unwritable: field.bool()?,
             is_hanging: field.bool()?,
             latency_ms: field.i64()?.unsigned_abs(),
-            is_cut_off: field.bool().unwrap_or(false),
+            has_unreachable_peers: field.bool().unwrap_or(false),
         })
     }
 }
@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn a_report_round_trips_and_leaves_the_heartbeat_as_it_was() {
-        let report = DiskReport { is_unwritable: true, is_hanging: false, latency_ms: 700, is_cut_off: true };
+        let report =
+            DiskReport { is_unwritable: true, is_hanging: false, latency_ms: 700, has_unreachable_peers: true };
         for version in 0..=2 {
             let request = BrokerHeartbeatRequest {
                 offline_log_dirs: vec![Uuid([7; 16]); version as usize],

@@ -112,14 +112,14 @@ impl Attempts {
                 plan.push(NoOpRecord {}.into());
             }
         }
-        if session.is_none() && marks::planted!("controller: forget a duplicate when the broker stops") {
+        if session.is_none() && marks::injected_bug!("controller: forget a duplicate when the broker stops") {
             return Ok(());
         }
         Err(ErrorCode::DuplicateBrokerRegistration.into())
     }
 
     /// Records a duplicate that is only a controller, in place of the `earlier` processes in its log directory.
-    pub(crate) fn bar(&mut self, plan: &mut Plan, duplicate: Duplicate, earlier: &[Uuid], now_ms: u64) {
+    pub(crate) fn reject(&mut self, plan: &mut Plan, duplicate: Duplicate, earlier: &[Uuid], now_ms: u64) {
         self.0.entry(duplicate.incarnation_id).or_default().last_ms = now_ms;
         let mut duplicates = plan.image().duplicates();
         if duplicates.contains(&duplicate) {

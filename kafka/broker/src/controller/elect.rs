@@ -58,7 +58,7 @@ pub(super) fn decide(
     // ISR.
     let mut eligible: Vec<i32> = old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).copied().collect();
     eligible.retain(|id| new.replicas.contains(id) && !new.isr.contains(id));
-    if image.has_elr() && !marks::planted!("controller: keep a replica eligible that lost its disk") {
+    if image.has_elr() && !marks::injected_bug!("controller: keep a replica eligible that lost its disk") {
         eligible.retain(|id| election != Election::Without(*id));
     }
     eligible.retain(|id| choice.is_none_or(|choice| !choice.behind.contains(id)));
@@ -79,18 +79,17 @@ pub(super) fn decide(
     let last_leader = usable().find(|id| eligible.is_empty() && old.last_known_elr.as_deref() == Some(&[*id]));
     let allows_data_loss = election == Election::Unclean
         || topic.settings.unclean_leader_election_enable
-        || marks::planted!("controller: elect any replica rather than none");
+        || marks::injected_bug!("controller: elect any replica rather than none");
     let running = new.replicas.iter().copied().filter(|id| image.is_active(*id) && is_kept(id));
     let by_kafkas_rules = last_leader.or_else(|| usable().chain(running).next().filter(|_| allows_data_loss));
-    let unclean = chosen
-        .or(by_kafkas_rules
-            .filter(|_| !is_compared || marks::planted!("controller: elect any replica rather than none")));
+    let unclean = chosen.or(by_kafkas_rules
+        .filter(|_| !is_compared || marks::injected_bug!("controller: elect any replica rather than none")));
 
     // A replica that was reported lost, or whose directory is missing, may be recopied once there is a leader to copy
     // from.
     let is_missing = |id: &i32| {
         image.is_directory_missing(&new, *id)
-            && !marks::planted!("controller: keep a replica eligible that lost its disk")
+            && !marks::injected_bug!("controller: keep a replica eligible that lost its disk")
     };
     eligible.retain(|id| (is_kept(id) && !is_missing(id)) || clean.is_none());
 
@@ -117,7 +116,7 @@ pub(super) fn decide(
     // eligible.
     let keeps_eligible = image.has_elr()
         && (new.isr.len() < topic.min_isr_of_original(&new)
-            || marks::planted!("controller: keep replicas eligible while commits go on"))
+            || marks::injected_bug!("controller: keep replicas eligible while commits go on"))
         && !eligible.is_empty();
     eligible.sort_unstable();
     new.eligible_leader_replicas = keeps_eligible.then_some(eligible);

@@ -1,6 +1,6 @@
 //! Feature levels of a cluster. If this breaks, a downgrade disables nothing, or an upgrade of Ringlog stops running consumers.
 
-use super::plan::{Direction, How, Plan, Target};
+use super::plan::{ConfigChange, ConfigResource, Direction, Plan};
 use crate::BrokerSettings;
 use crate::config::Values;
 use crate::log_dirs::LogDir;
@@ -126,10 +126,10 @@ fn new_formats_wait_from_an_upgrade_until_it_is_finalized() {
 #[test]
 fn cordons_need_their_metadata_version() {
     let mut plan = bootstrapped(&[(METADATA_VERSION, 29)]);
-    let cordon = How::Replace(Values::from([("cordoned.log.dirs".to_owned(), "*".to_owned())]));
-    assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon).unwrap_err().code, ErrorCode::InvalidConfig);
+    let cordon = ConfigChange::Replace(Values::from([("cordoned.log.dirs".to_owned(), "*".to_owned())]));
+    assert_eq!(plan.alter_configs(&ConfigResource::Broker(1), &cordon).unwrap_err().code, ErrorCode::InvalidConfig);
     plan.update_feature(METADATA_VERSION, 30).unwrap();
-    assert_eq!(plan.alter_configs(&Target::Broker(1), &cordon), Ok(()));
+    assert_eq!(plan.alter_configs(&ConfigResource::Broker(1), &cordon), Ok(()));
 }
 
 #[test]

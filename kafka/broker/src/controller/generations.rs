@@ -68,7 +68,7 @@ impl Generations {
             Some((id, Generation { broker_epoch: fields.next()?.parse().ok()?, count: fields.next()?.parse().ok()? }))
         };
         let reached = stored(image, broker_id).unwrap_or_default().split(',').filter_map(parse);
-        let reached = reached.filter(|_| !marks::planted!("controller: ignore the generation of a directory"));
+        let reached = reached.filter(|_| !marks::injected_bug!("controller: ignore the generation of a directory"));
         Generations(reached.filter(|(id, reached)| self.0.get(id).is_some_and(|found| found < reached)).collect_map())
     }
 

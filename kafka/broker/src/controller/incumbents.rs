@@ -14,7 +14,7 @@ const NODES_MAX: usize = 4_096;
 
 /// The processes that have fetched from the active controller, by node id.
 #[derive(Debug, Default)]
-pub(crate) struct Incumbents(BTreeMap<i32, Node>);
+pub(crate) struct FetchersByNodeId(BTreeMap<i32, Node>);
 
 #[derive(Debug)]
 struct Node {
@@ -40,7 +40,7 @@ pub(crate) struct Fetch {
     pub(crate) leader_end_offset: i64,
 }
 
-impl Incumbents {
+impl FetchersByNodeId {
     /// Returns the newcomer if this fetch proves it a duplicate. An incumbent counts as gone after `silence_ms`.
     pub(crate) fn handle_fetch(&mut self, fetch: Fetch, now_ms: u64, silence_ms: u64) -> Option<Duplicate> {
         let (id, process) = (fetch.sender.broker_id, fetch.sender.incarnation_id);
@@ -82,7 +82,7 @@ mod tests {
 
     /// The duplicate that each fetch proves, given as process, offset and time. `OLD` is registered, and both have the whole log.
     fn proven<const N: usize>(
-        incumbents: &mut Incumbents,
+        incumbents: &mut FetchersByNodeId,
         voter: Uuid,
         fetches: [(Uuid, i64, u64); N],
     ) -> [Option<Uuid>; N] {
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_newcomer_is_a_duplicate_once_the_incumbent_has_read_a_later_record() {
-        let incumbents = &mut Incumbents::default();
+        let incumbents = &mut FetchersByNodeId::default();
         let fetches = [(NEW, 10, 0), (OLD, 10, 500), (NEW, 11, 1_200), (OLD, 11, 1_300)];
         assert_eq!(proven(incumbents, OLD, fetches), [None, None, None, Some(NEW)]);
         assert!(incumbents.is_newcomer(2, NEW));
@@ -104,14 +104,14 @@ mod tests {
 
     #[test]
     fn a_voter_that_returns_is_never_the_duplicate() {
-        let incumbents = &mut Incumbents::default();
+        let incumbents = &mut FetchersByNodeId::default();
         let fetches = [(NEW, 10, 0), (OLD, 11, 100), (NEW, 11, 200), (OLD, 11, 300), (NEW, 12, 400)];
         assert_eq!(proven(incumbents, NEW, fetches), [None, None, None, None, Some(OLD)]);
     }
 
     #[test]
     fn a_restart_is_no_duplicate_even_if_a_last_fetch_arrives_late() {
-        let incumbents = &mut Incumbents::default();
+        let incumbents = &mut FetchersByNodeId::default();
         let fetches = [(OLD, 10, 0), (NEW, 10, 100), (OLD, 10, 200), (NEW, 11, 300), (NEW, 12, 1_200)];
         assert_eq!(proven(incumbents, OLD, fetches), [None; 5]);
         assert!(!incumbents.is_newcomer(2, NEW));

@@ -29,7 +29,9 @@ mod takeover;
 mod tiered;
 mod upgrade;
 
-pub use configs::{How, Target};
+#[doc(hidden)]
+pub use crate::compat::in_plan::*;
+pub use configs::{ConfigChange, ConfigResource};
 pub(crate) use features::Direction;
 pub(crate) use inherited::not_taken_over;
 pub(crate) use internal::defaults as internal_defaults;
@@ -263,7 +265,12 @@ impl Plan {
 
     /// Plans to increase a topic's partition count to `count` (CreatePartitions). `manual` has the replicas of each new
     /// partition.
-    pub fn grow_topic(&mut self, name: &str, count: i32, manual: Option<Vec<Vec<i32>>>) -> Result<(), Rejection> {
+    pub fn create_partitions(
+        &mut self,
+        name: &str,
+        count: i32,
+        manual: Option<Vec<Vec<i32>>>,
+    ) -> Result<(), Rejection> {
         let Some(topic) = self.image.topic(name).cloned() else {
             let message = "This broker has no topic of that name";
             return Err(Rejection::new(ErrorCode::UnknownTopicOrPartition, message));

@@ -6,6 +6,9 @@ use super::plan::Plan;
 use crate::metadata::record;
 use protocol::messages::ProducerIdsRecord;
 
+#[doc(hidden)]
+pub use crate::compat::in_producer_ids::*;
+
 /// The producer ids that one shard may assign.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Block {
@@ -38,14 +41,15 @@ pub fn reserve(plan: &mut Plan) -> i64 {
 /// Like [`reserve`], for a broker of a cluster (AllocateProducerIds).
 pub fn reserve_for(plan: &mut Plan, broker_id: i32, broker_epoch: i64) -> i64 {
     let first = plan.image().next_producer_id();
-    let block_size = if marks::planted!("broker: reuse a block of producer ids") { 0 } else { PRODUCER_IDS_PER_BLOCK };
+    let block_size =
+        if marks::injected_bug!("broker: reuse a block of producer ids") { 0 } else { PRODUCER_IDS_PER_BLOCK };
     plan.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: first + block_size }.into());
     first
 }
 
 /// Skips all ids up to the end of the block that contains `used`. Another broker reserved that block, and may have
 /// assigned more of it.
-pub fn pass(plan: &mut Plan, used: i64) {
+pub fn skip_past(plan: &mut Plan, used: i64) {
     let block = used.div_euclid(PRODUCER_IDS_PER_BLOCK);
     // An id close to 2^63 was made up by a client. Skipping past it would leave no ids to assign.
     let next = block.checked_add(1).and_then(|block| block.checked_mul(PRODUCER_IDS_PER_BLOCK));
@@ -64,7 +68,7 @@ mod tests {
     fn blocks_of_another_broker_are_skipped() {
         for (used, next) in [(-1, 0), (0, 1000), (999, 1000), (1000, 2000), (41_500, 42_000), (i64::MAX, 0)] {
             let mut plan = Plan::new(MetadataImage::default());
-            pass(&mut plan, used);
+            skip_past(&mut plan, used);
             assert_eq!(plan.image().next_producer_id(), next, "{used}");
         }
     }

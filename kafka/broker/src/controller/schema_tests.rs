@@ -1,7 +1,7 @@
 //! The controller's rules for the schema registry's topic. If this breaks, an older broker ignores the condition of an append, or the
 //! registry misses a loss and assigns an id again.
 
-use super::plan::{How, Layout, NewTopic, Plan, Target};
+use super::plan::{ConfigChange, ConfigResource, Layout, NewTopic, Plan};
 use crate::config::Values;
 use crate::config::resource::ResourceType;
 use crate::config::schemas::REGISTRY;
@@ -55,7 +55,7 @@ fn the_topic_has_one_partition() {
     let mut plan = cluster(SCHEMAS_SINCE);
     assert_eq!(create(&mut plan, 2), Err(ErrorCode::InvalidConfig));
     create(&mut plan, 1).unwrap();
-    let refusal = plan.grow_topic(TOPIC, 2, None).unwrap_err();
+    let refusal = plan.create_partitions(TOPIC, 2, None).unwrap_err();
     assert!(refusal.code == ErrorCode::PolicyViolation && refusal.message.contains(REGISTRY), "{refusal:?}");
 }
 
@@ -78,7 +78,7 @@ fn the_history_changes_with_each_loss_and_with_nothing_else() {
     assert_eq!(history(&plan).as_deref(), Some("0.0.2"));
 
     // A legacy AlterConfigs omits the setting that records the election.
-    plan.alter_configs(&Target::Topic(TOPIC.to_owned()), &How::Replace(values(&MARKED))).unwrap();
+    plan.alter_configs(&ConfigResource::Topic(TOPIC.to_owned()), &ConfigChange::Replace(values(&MARKED))).unwrap();
     assert_eq!(history(&plan).as_deref(), Some("0.0.2"));
 
     plan.push(record::partition(topic_id, 0, vec![1], 2 + LEADER_EPOCH_GAP));

@@ -119,14 +119,14 @@ impl Sessions {
     }
 
     /// Whether a broker reports that it is isolated from its peers.
-    pub(crate) fn is_cut_off(&self, broker: i32) -> bool {
-        self.of(broker).is_some_and(|it| it.disks.is_cut_off)
+    pub(crate) fn has_unreachable_peers(&self, broker: i32) -> bool {
+        self.of(broker).is_some_and(|it| it.disks.has_unreachable_peers)
     }
 
     /// Whether a broker is isolated, or its followers recently could not reach it. It then leads only if no other
     /// replica can.
     pub(crate) fn is_unreachable(&self, broker: i32) -> bool {
-        self.of(broker).is_some_and(|it| it.disks.is_cut_off || self.checked_ms < it.unreachable_until_ms)
+        self.of(broker).is_some_and(|it| it.disks.has_unreachable_peers || self.checked_ms < it.unreachable_until_ms)
     }
 
     /// Whether most other brokers flush about as slowly as `node`, so that moving its work to them would not help.
@@ -138,7 +138,7 @@ impl Sessions {
 
     /// Gives brokers that are not voters more time to find a new controller, if the quorum's timeouts are extended by
     /// `timeout_extension_ms`.
-    pub(crate) fn allow_for_search(&mut self, image: &MetadataImage, timeout_extension_ms: u64) {
+    pub(crate) fn extend_for_controller_discovery(&mut self, image: &MetadataImage, timeout_extension_ms: u64) {
         let observers = self.by_broker.iter_mut().filter(|(id, _)| !image.members().controllers.contains_key(id));
         // They wait for one fetch timeout and one request timeout.
         observers.for_each(|(_, session)| session.expires_ms += 2 * timeout_extension_ms);
@@ -147,7 +147,7 @@ impl Sessions {
     /// Lengthens all sessions while this node's disk is slow or its checks run late. Call it before each check.
     ///
     /// Overload is rarely confined to one node, and fencing a broker that is merely late adds to it.
-    pub(crate) fn allow_for_overload(&mut self, disk_slack_ms: u64, now_ms: u64) {
+    pub(crate) fn extend_for_overload(&mut self, disk_slack_ms: u64, now_ms: u64) {
         let decayed_ms = self.grace_ms.saturating_sub(now_ms.saturating_sub(self.checked_ms) / 2);
         self.grace_ms = decayed_ms.max(disk_slack_ms).max(8 * self.stalled_ms(now_ms)).min(SESSION_GRACE_MS_MAX);
     }
@@ -175,7 +175,7 @@ impl Sessions {
             let is_overdue = |session: &Session| session.last_heartbeat_ms.is_none_or(|ms| now_ms > ms + RECONNECT_MS);
             self.of(*id).is_some_and(|it| it.expires_ms <= now_ms || (image.is_ringlog(*id) && is_overdue(it)))
         };
-        while !expired.is_empty() && !marks::planted!("controller: elect a last leader that came back empty") {
+        while !expired.is_empty() && !marks::injected_bug!("controller: elect a last leader that came back empty") {
             let mut isrs = image.partitions().map(|partition| &partition.isr);
             let is_split = |isr: &[i32]| (1..isr.len()).contains(&isr.iter().filter(|id| expired.contains(id)).count());
             let Some(waiting) = isrs.find(|isr| is_split(isr) && isr.iter().all(is_silent)) else { break };

@@ -212,7 +212,7 @@ fn partitions_grow_and_never_shrink() {
         ("t", 4, Some(vec![vec![9]]), Some(ErrorCode::InvalidReplicaAssignment)),
         ("u", 4, None, Some(ErrorCode::UnknownTopicOrPartition)),
     ] {
-        let grown = controller.plan().grow_topic(name, count, manual);
+        let grown = controller.plan().create_partitions(name, count, manual);
         assert_eq!(grown.err().map(|rejection| rejection.code), expect, "{name} {count}");
     }
 }

@@ -1,7 +1,7 @@
 //! The controller's rules for tiered storage. If this breaks, a topic holds its segments for a bucket that does not
 //! exist, loses its remote records, or leaves its objects behind.
 
-use super::plan::{Direction, How, Layout, NewTopic, PeerTopic, Plan, Target};
+use super::plan::{ConfigChange, ConfigResource, Direction, Layout, NewTopic, PeerTopic, Plan};
 use crate::BrokerSettings;
 use crate::config::Values;
 use crate::config::alter::{Operation, Step};
@@ -44,13 +44,14 @@ fn create(plan: &mut Plan, name: &str, configs: &[(&str, &str)]) -> Result<(), S
     plan.create_topic(&new, &mut Random::new(1)).map(drop).map_err(|rejection| rejection.message)
 }
 
-fn alter(plan: &mut Plan, target: &Target, configs: &[(&str, &str)]) -> Result<(), String> {
+fn alter(plan: &mut Plan, target: &ConfigResource, configs: &[(&str, &str)]) -> Result<(), String> {
     let step = |&(key, value): &(&str, &str)| Step { key: key.into(), operation: Operation::Set, value: value.into() };
-    plan.alter_configs(target, &How::Steps(configs.iter().map(step).collect())).map_err(|rejection| rejection.message)
+    plan.alter_configs(target, &ConfigChange::Steps(configs.iter().map(step).collect()))
+        .map_err(|rejection| rejection.message)
 }
 
-fn topic() -> Target {
-    Target::Topic("t".to_owned())
+fn topic() -> ConfigResource {
+    ConfigResource::Topic("t".to_owned())
 }
 
 fn is_enabled(plan: &Plan) -> bool {
@@ -109,7 +110,7 @@ fn the_settings_of_a_tiered_topic_must_fit_together() {
 fn broker_defaults_must_suit_tiered_topics() {
     let mut plan = cluster(&[Node::Bucket], 2);
     check(create(&mut plan, "t", &[TIERED]), "");
-    for target in [Target::AllBrokers, Target::Broker(1)] {
+    for target in [ConfigResource::AllBrokers, ConfigResource::Broker(1)] {
         check(alter(&mut plan, &target, &[("log.cleanup.policy", "compact")]), "topic t would be compacted");
         let retention = |local| [("log.retention.ms", "5"), ("log.local.retention.ms", local)];
         check(alter(&mut plan, &target, &retention("6")), "more than log.retention.ms");
@@ -122,12 +123,12 @@ fn disabling_and_downgrading_never_drop_remote_records_silently() {
     let mut plan = cluster(&[Node::Bucket], 2);
     check(create(&mut plan, "t", &[TIERED]), "");
     check(alter(&mut plan, &topic(), &[(ENABLE, "false")]), "without deleting remote data");
-    assert!(plan.alter_configs(&topic(), &How::Replace(Values::new())).is_err());
+    assert!(plan.alter_configs(&topic(), &ConfigChange::Replace(Values::new())).is_err());
     assert!(plan.move_feature(RINGLOG_VERSION, 1, Direction::UnsafeDowngrade).is_err());
 
     // Clients can neither set the mark nor remove it.
     check(alter(&mut plan, &topic(), &[(EVER_TIERED, "x")]), "Unknown topic config");
-    plan.alter_configs(&topic(), &How::Replace(values(&[TIERED]))).unwrap();
+    plan.alter_configs(&topic(), &ConfigChange::Replace(values(&[TIERED]))).unwrap();
     assert!(is_enabled(&plan));
 
     check(alter(&mut plan, &topic(), &[(ENABLE, "false"), ("remote.log.delete.on.disable", "true")]), "");
@@ -177,7 +178,7 @@ fn only_a_topic_that_was_ever_tiered_leaves_a_pending_deletion() {
     let before = plan.image().clone();
     before.topics().for_each(|topic| plan.delete_topic_at(topic, 77).unwrap());
 
-    plan.alter_configs(&Target::AllBrokers, &How::Replace(Values::new())).unwrap();
+    plan.alter_configs(&ConfigResource::AllBrokers, &ConfigChange::Replace(Values::new())).unwrap();
     let id = before.topic("t").unwrap().id;
     let pending =
         plan.image().remote_deletions().map(|it| (it.remote_id, it.name, it.partition_count, it.deleted_at_ms));

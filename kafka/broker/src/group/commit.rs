@@ -261,7 +261,7 @@ impl Group {
             classic.restart_session(cx, &request.member);
         }
         let records = written.iter().map(|w| records::offset(&self.id, &w.at, &w.committed)).collect();
-        if marks::planted!("broker: acknowledge a commit before it is durable") {
+        if marks::injected_bug!("broker: acknowledge a commit before it is durable") {
             cx.reply(ticket, Reply::Commit(reply));
             return self.on_committed(written, None, Ok(()));
         }
@@ -290,7 +290,9 @@ impl ClassicGroup {
             return Err(ErrorCode::UnknownMemberId);
         }
         self.check_member(&request.member, request.instance.as_ref())?;
-        if request.generation != self.generation && !marks::planted!("broker: accept a commit of an old generation") {
+        if request.generation != self.generation
+            && !marks::injected_bug!("broker: accept a commit of an old generation")
+        {
             marks::reached!("broker: a commit of an old generation was refused");
             return Err(ErrorCode::IllegalGeneration);
         }

@@ -30,7 +30,8 @@ impl GroupCoordinator {
 
     /// The offsets of a group that a transaction may be about to replace.
     pub(crate) fn unstable_offsets(&self, group: &GroupId) -> BTreeSet<TopicPartition> {
-        let group = self.groups.get(group).filter(|_| !marks::planted!("coordinator: report staged offsets as stable"));
+        let group =
+            self.groups.get(group).filter(|_| !marks::injected_bug!("coordinator: report staged offsets as stable"));
         group.into_iter().flat_map(|group| group.offsets.unstable()).collect_set()
     }
 

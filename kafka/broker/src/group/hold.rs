@@ -232,7 +232,7 @@ impl GroupCoordinator {
     /// Checks the held heartbeats of all changed groups again, and responds to those that now have something to report.
     pub(super) fn recheck_holds(&mut self) {
         while let Some(id) = self.holds.changed_groups.pop_first() {
-            if marks::planted!("broker: never wake a delayed heartbeat") {
+            if marks::injected_bug!("broker: never wake a delayed heartbeat") {
                 continue;
             }
             let mut records = Vec::new();

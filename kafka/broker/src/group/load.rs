@@ -23,7 +23,7 @@ impl GroupCoordinator {
     /// Starts to load a partition. The caller passes each record to [`GroupCoordinator::replay`], and then calls
     /// [`GroupCoordinator::finish_load`].
     pub(crate) fn begin_load(&mut self, partition: i32) {
-        let early = marks::planted!("broker: serve groups while they load");
+        let early = marks::injected_bug!("broker: serve groups while they load");
         self.partitions.insert(partition, if early { Load::Done } else { Load::Reading });
     }
 
@@ -32,7 +32,7 @@ impl GroupCoordinator {
     /// Fails without changing anything if the record cannot be decoded.
     pub(crate) fn replay(&mut self, partition: i32, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
         match records::decode(key, value)? {
-            DecodedRecord::Offset { .. } if marks::planted!("broker: forget committed offsets at startup") => {}
+            DecodedRecord::Offset { .. } if marks::injected_bug!("broker: forget committed offsets at startup") => {}
             DecodedRecord::Offset { group, at, committed: Some(committed) } => {
                 self.replayed_group(&group, partition).offsets.restore(at, committed);
             }

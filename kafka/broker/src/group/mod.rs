@@ -7,7 +7,7 @@
 //! In this module a record is *durable* once the high watermark of its `__consumer_offsets` partition has passed it, as
 //! with acks=all. In the `raft` crate, by contrast, the word means flushed to the local disk.
 //!
-//! `marks::planted!` is false in a normal build. It injects a named bug, to check that the simulator finds it.
+//! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
 
 pub(crate) mod classic;
 pub(crate) mod commit;

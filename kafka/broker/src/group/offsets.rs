@@ -65,7 +65,7 @@ impl Slot {
 
     fn replace(&mut self, committed: Committed) {
         self.durable = Some(committed);
-        if !marks::planted!("coordinator: let a staged offset win by its marker") {
+        if !marks::injected_bug!("coordinator: let a staged offset win by its marker") {
             self.staged.clear();
         }
     }
@@ -229,7 +229,7 @@ impl Offsets {
         self.update(at, |slot| {
             let Some(place) = slot.staged.iter().position(|(of, _)| *of == producer_id) else { return };
             let (_, committed) = slot.staged.remove(place);
-            if is_commit || marks::planted!("coordinator: count the offsets of an aborted transaction") {
+            if is_commit || marks::injected_bug!("coordinator: count the offsets of an aborted transaction") {
                 slot.durable = Some(committed);
                 slot.staged.drain(..place);
             }

@@ -81,8 +81,8 @@ impl Membership {
         health.is_fenced_for_disk = health.has(DirHealth::Hanging) && self.member.is_fenced;
 
         health.unreachable = self.neighbours.unreachable();
-        health.is_cut_off = self.neighbours.is_cut_off() && !health.has_lost_controller;
-        if health.is_cut_off && !cx.image.health().is_cut_off {
+        health.has_unreachable_peers = self.neighbours.has_unreachable_peers() && !health.has_lost_controller;
+        if health.has_unreachable_peers && !cx.image.health().has_unreachable_peers {
             self.member.request_heartbeat();
             let direction = if health.unreachable.is_empty() { "from" } else { "to" };
             tracing::error!(

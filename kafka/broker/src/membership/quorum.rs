@@ -6,7 +6,7 @@
 //! in a healthy cluster can be read without them:
 //!
 //! - Sender checks (`sender_checks.rs`) reject a node whose committed metadata conflicts with the receiver's log. They
-//!   read the `Provenance`, a tagged field that describes the sender of a request.
+//!   read the `SenderInfo`, a tagged field that describes the sender of a request.
 //! - Duplicate detection (`sender_checks.rs`, `controller/duplicates.rs`) rejects a second process with one `node.id`.
 //! - Forced recovery (`recovery.rs`, `recovery_upload.rs`) rebuilds a quorum that has lost its majority from one
 //!   surviving controller, after `ringlog cluster recover`. A node with newer metadata uploads it to that controller.
@@ -16,7 +16,7 @@ use super::{Context, MemberCall, MemberEvent, Membership};
 use crate::Chunk;
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, CallError, Channel, Outcome};
-use crate::controller::incumbents::Incumbents;
+use crate::controller::incumbents::FetchersByNodeId;
 use crate::controller::sessions::Sessions;
 use crate::controller::{ChangeTicket, Controller};
 use crate::cores::Endpoint;
@@ -183,7 +183,7 @@ impl Membership {
         }
 
         let mut plan = controller.plan();
-        controller.sessions.allow_for_overload(self.replica.quorum.timeout_extension_ms(), timer.now_ms);
+        controller.sessions.extend_for_overload(self.replica.quorum.timeout_extension_ms(), timer.now_ms);
         let expired = controller.sessions.expire_together(plan.image(), timer.now_ms);
         for id in expired.iter().filter(|id| plan.image().is_alive(**id)) {
             marks::reached!("controller: a silent broker was fenced");
@@ -244,11 +244,11 @@ impl Membership {
 
                     // Ringlog adds a tagged field that describes the sender: the identity of its log, its committed
                     // offset and its incarnation ids. The receiver checks it in `check_sender`; Kafka ignores it.
-                    let provenance = self.provenance(cluster);
+                    let sender_info = self.sender_info(cluster);
                     let call = Call {
                         key,
                         versions: VersionRange::new(row.min, row.max),
-                        encode: Box::new(move |w, version| provenance.encode(request, w, version)),
+                        encode: Box::new(move |w, version| sender_info.encode(request, w, version)),
                     };
                     let to = self.replica.route(&to, &cluster.controller_listener_name);
                     if key == ApiKey::Fetch {
@@ -312,7 +312,7 @@ impl Membership {
     ) -> Option<Controller> {
         (self.epoch, self.uncommitted) = (LeaderEpoch(epoch), None);
         // Duplicate detection starts over: forget which process has been fetching under each node id.
-        self.sender_checks.fetchers_by_node_id = Incumbents::default();
+        self.sender_checks.fetchers_by_node_id = FetchersByNodeId::default();
         cx.wake();
         let leader = leader_id?;
         let predecessor = self.last_leader.replace(leader);
@@ -338,7 +338,7 @@ impl Membership {
         }
         // Brokers that are not voters must first discover this controller. While slow disks extend the quorum's
         // timeouts, that takes longer, so their sessions are extended too.
-        controller.sessions.allow_for_search(&image, self.replica.quorum.timeout_extension_ms());
+        controller.sessions.extend_for_controller_discovery(&image, self.replica.quorum.timeout_extension_ms());
         let mut plan = controller.plan();
 
         // The previous controller failed in the middle of a metadata transaction.

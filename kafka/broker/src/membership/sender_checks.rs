@@ -1,4 +1,4 @@
-//! Checks each request to the quorum against its sender's [`Provenance`]. That enforces three assumptions of Raft that
+//! Checks each request to the quorum against its sender's [`SenderInfo`]. That enforces three assumptions of Raft that
 //! an operator can break: all nodes share one history, a voter remembers what it has acknowledged, and a node id
 //! belongs to one process.
 //!
@@ -15,9 +15,9 @@
 
 use super::Membership;
 use crate::Chunk;
-use crate::cluster::provenance::{PROCESSES_MAX, Provenance};
+use crate::cluster::provenance::{PROCESSES_MAX, SenderInfo};
 use crate::controller::duplicates::{self, Attempts};
-use crate::controller::incumbents::{Fetch, Incumbents};
+use crate::controller::incumbents::{Fetch, FetchersByNodeId};
 use crate::controller::plan::Plan;
 use crate::io::Now;
 use crate::limits::CONTROLLER_WAIT_MS;
@@ -60,7 +60,7 @@ pub(super) struct SenderChecks {
     /// This process has been rejected as a duplicate.
     pub(super) is_rejected: bool,
     /// The process that fetches under each node id, to detect duplicates. Used only while this node is the leader.
-    pub(super) fetchers_by_node_id: Incumbents,
+    pub(super) fetchers_by_node_id: FetchersByNodeId,
     /// The duplicates that have fetched since the controller's last periodic tasks, each with the processes that have
     /// used its log directory.
     detected_duplicates: BTreeMap<Uuid, (Duplicate, Vec<Uuid>)>,
@@ -84,10 +84,10 @@ impl Membership {
         quorum.committed_end().max(if quorum.has_batch_end(stored) { stored } else { OffsetAndEpoch::default() })
     }
 
-    /// The provenance that this node attaches to its requests.
-    pub(super) fn provenance(&self, cluster: &ClusterSettings) -> Provenance {
+    /// The description of itself that this node attaches to its requests.
+    pub(super) fn sender_info(&self, cluster: &ClusterSettings) -> SenderInfo {
         let listener = cluster.controller.as_ref().filter(|_| !cluster.is_broker);
-        Provenance {
+        SenderInfo {
             origin: self.replica.origin.id,
             committed: self.committed_end(),
             processes: self.member.processes().take(PROCESSES_MAX).collect(),
@@ -103,7 +103,7 @@ impl Membership {
         body: &mut raft::Request<'_>,
         cluster: &ClusterSettings,
     ) -> SenderVerdict {
-        let sender = request.body(|reader, version| Provenance::decode(body, reader, version));
+        let sender = request.body(|reader, version| SenderInfo::decode(body, reader, version));
         let (Ok(Some(sender)), Some(id)) = (sender, sender_id(body)) else { return SenderVerdict::Accepted };
         let (image, peer) = (self.replica.image(), request.client.peer.ip());
         if self.is_second_cluster(now, body, &sender) {
@@ -160,7 +160,7 @@ impl Membership {
 
     /// Whether this node has bootstrapped a second cluster. Nothing on a first node's empty disk shows that it once had
     /// peers, but those peers keep sending it requests.
-    fn is_second_cluster(&self, now: Now, body: &raft::Request<'_>, sender: &Provenance) -> bool {
+    fn is_second_cluster(&self, now: Now, body: &raft::Request<'_>, sender: &SenderInfo) -> bool {
         let image = self.replica.image();
         let local_id = image.settings().node_id;
         let receiver = match body {
@@ -179,7 +179,7 @@ impl Membership {
             && image.is_cluster_of(local_id)
     }
 
-    fn conflicts_with_sender(&self, body: &raft::Request<'_>, sender: &Provenance) -> bool {
+    fn conflicts_with_sender(&self, body: &raft::Request<'_>, sender: &SenderInfo) -> bool {
         let epoch = match body {
             raft::Request::Fetch(fetch) => fetch.topics.first().and_then(|it| it.partitions.first()),
             _ => None,
@@ -214,7 +214,7 @@ impl Membership {
         &mut self,
         now: Now,
         fetch: &FetchRequest<'_>,
-        (sender, is_rejected): (Provenance, bool),
+        (sender, is_rejected): (SenderInfo, bool),
         cluster: &ClusterSettings,
     ) {
         let (quorum, image, id) = (&self.replica.quorum, self.replica.image(), fetch.replica_state.replica_id);
@@ -262,7 +262,7 @@ impl Membership {
     /// has since recovered the quorum on it.
     pub(super) fn record_duplicates(&mut self, plan: &mut Plan, attempts: &mut Attempts, now_ms: u64) {
         for (duplicate, earlier) in std::mem::take(&mut self.sender_checks.detected_duplicates).into_values() {
-            attempts.bar(plan, duplicate, &earlier, now_ms);
+            attempts.reject(plan, duplicate, &earlier, now_ms);
         }
         if self.sender_checks.is_rejected {
             duplicates::readmit(plan, &Vec::from_iter(self.member.processes()));

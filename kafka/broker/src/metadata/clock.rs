@@ -58,7 +58,7 @@ impl MetadataImage {
         let ClockHealth { time: ClusterTime::Known { offset_ms }, is_skewed, .. } = self.health().clock else {
             return system;
         };
-        if marks::planted!("node: act on its own clock until a comparison") {
+        if marks::injected_bug!("node: act on its own clock until a comparison") {
             return system;
         }
 
@@ -71,7 +71,7 @@ impl MetadataImage {
         let ClockHealth { time, is_skewed, .. } = self.health().clock;
         (time != ClusterTime::Unknown && !is_skewed)
             || !self.has_local_peers()
-            || marks::planted!("node: delete by a clock that no peer has confirmed")
+            || marks::injected_bug!("node: delete by a clock that no peer has confirmed")
     }
 
     /// Whether records, offsets, producers and transactional ids expire, and logs are compacted.

@@ -41,7 +41,7 @@ pub struct NodeHealth {
     /// The [neighbours](crate::cluster::neighbours) that its probes do not reach.
     pub(crate) unreachable: Vec<i32>,
     /// It reaches the controller, and its links to both neighbours are broken.
-    pub(crate) is_cut_off: bool,
+    pub(crate) has_unreachable_peers: bool,
     /// How its clock compares with the other nodes'.
     pub(crate) clock: ClockHealth,
 }
@@ -68,7 +68,7 @@ impl NodeHealth {
             Sickness::DiskFull => self.has(DirHealth::Full),
             Sickness::DirectoryGone => self.is_dir_gone,
             Sickness::NoController => self.has_lost_controller,
-            Sickness::CutOff => self.is_cut_off,
+            Sickness::CutOff => self.has_unreachable_peers,
             Sickness::DiskSlow => self.is_slow,
             Sickness::ClockSkew => self.clock.is_skewed,
             Sickness::ClockUnconfirmed => self.clock.is_unconfirmed,

@@ -51,7 +51,7 @@ pub struct Recovery {
 impl Recovery {
     /// Whether a log with this end may have committed records that the recovered metadata lacks.
     pub fn lacks(&self, end: OffsetAndEpoch) -> bool {
-        end.epoch < self.first_epoch && end > self.included && !marks::planted!("recover: ignore newer metadata")
+        end.epoch < self.first_epoch && end > self.included && !marks::injected_bug!("recover: ignore newer metadata")
     }
 
     /// The nodes, other than the survivor, that should still have a metadata log.

@@ -207,7 +207,7 @@ impl<C> Partition<C> {
     /// The offset below which the backup allows compaction. Only the leader knows it, so a follower must ask before each pass.
     pub(super) fn backup_compaction_limit(&self) -> Offset {
         match self.remote.as_deref().filter(|remote| remote.config().is_backed_up) {
-            _ if marks::planted!("tiering: compaction overtakes the backup") => Offset::MAX,
+            _ if marks::injected_bug!("tiering: compaction overtakes the backup") => Offset::MAX,
             None => Offset::MAX,
             Some(remote) if self.status.is_leader() => remote.backup_hold.get(),
             Some(_) => Offset(0),

@@ -38,7 +38,7 @@
 //! | generation | The high bits of a leader epoch. They keep the epochs of two regions apart (`metadata/region.rs`) |
 //! | failover abort, revocation | A region failover's abort marker, even for a committed transaction (`region/revocation.rs`) |
 //!
-//! `marks::planted!` is false in a normal build. It switches on a named bug, to check that the simulator finds it.
+//! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
 
 pub(crate) mod request;
 

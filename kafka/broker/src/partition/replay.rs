@@ -172,7 +172,7 @@ impl<S: Storage> Partitions<S> {
         let Some(key) = self.key_of(log) else { return };
         if let Some(leader) = self.table.get_mut(&key).and_then(|partition| partition.status.as_leader_mut()) {
             leader.wants_handover =
-                !is_readable && !marks::planted!("leader: keep a log that its coordinator cannot read");
+                !is_readable && !marks::injected_bug!("leader: keep a log that its coordinator cannot read");
         }
         if !is_readable {
             self.report(key, Change::MayBeDamaged);

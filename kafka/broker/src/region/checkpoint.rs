@@ -119,7 +119,7 @@ impl Pending {
     /// Returns the newest checkpoint that is reached, and drops the older ones.
     pub(crate) fn take_reached(&mut self, positions: &Positions) -> Option<Checkpoint> {
         let is_reached = |it: &Checkpoint| {
-            it.blocker(positions).is_none() || marks::planted!("region: copy offsets ahead of their output")
+            it.blocker(positions).is_none() || marks::injected_bug!("region: copy offsets ahead of their output")
         };
         let at = self.0.iter().rposition(is_reached)?;
         self.0.drain(..=at).next_back()

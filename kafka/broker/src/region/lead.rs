@@ -181,7 +181,7 @@ impl Region {
 
         let Some((_, to)) = self
             .current_broker()
-            .filter(|_| !own.is_empty() && !marks::planted!("region: do not demote the old primary"))
+            .filter(|_| !own.is_empty() && !marks::injected_bug!("region: do not demote the old primary"))
         else {
             return;
         };

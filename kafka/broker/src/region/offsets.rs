@@ -224,7 +224,7 @@ impl Region {
             let positions = &self.duties.offsets.positions;
             offsets.retain(|key, committed| {
                 let Some(end) = positions.get(key).and_then(|it| it.high_watermark) else { return false };
-                if committed.offset > end && !marks::planted!("region: copy an offset beyond the log") {
+                if committed.offset > end && !marks::injected_bug!("region: copy an offset beyond the log") {
                     (committed.offset, committed.leader_epoch) = (end, -1);
                 }
                 local.get(&group).and_then(|local| local.get(key)) != Some(committed)

@@ -44,7 +44,7 @@ impl Region {
         // Time in which this node was paused does not count as silence.
         promotion.grant_ms += now_ms.saturating_sub(promotion.probe_ms + PROBE_INTERVAL_MS);
 
-        if timer.is_due(promotion.grant_ms) || marks::planted!("region: promote without the primary's consent") {
+        if timer.is_due(promotion.grant_ms) || marks::injected_bug!("region: promote without the primary's consent") {
             match addresses.iter().find(|to| cx.links.is_rejected(to, promotion.started_ms)) {
                 Some(to) => self.refuse_promotion(
                     cx,

@@ -93,9 +93,9 @@ impl FollowerProgress {
     fn may_join(&self, required: Offset, partition_epoch: PartitionEpoch, now_ms: u64) -> bool {
         // A fetch from an earlier partition epoch may describe a log that has been replaced since.
         let is_stale = self.last_fetch.is_some_and(|fetch| (0..partition_epoch.0).contains(&fetch.partition_epoch));
-        (!is_stale || marks::planted!("leader: propose a follower from a stale fetch"))
+        (!is_stale || marks::injected_bug!("leader: propose a follower from a stale fetch"))
             && now_ms < self.proposable_until_ms
-            && (self.durable_offset() >= required || marks::planted!("leader: propose a follower that is behind"))
+            && (self.durable_offset() >= required || marks::injected_bug!("leader: propose a follower that is behind"))
     }
 
     /// Raises the offsets in `fetch` to those in `last`, so that an out-of-order fetch does not set the follower's
@@ -155,7 +155,7 @@ impl Leader {
     pub(crate) fn update_assignment(&mut self, state: &PartitionImage, min_isr: usize, now_ms: u64) {
         // The controller has either accepted the pending proposal, or will reject it for its partition epoch.
         let partition_epoch = PartitionEpoch(state.partition_epoch);
-        if partition_epoch != self.partition_epoch && !marks::planted!("leader: keep a stale ISR proposal") {
+        if partition_epoch != self.partition_epoch && !marks::injected_bug!("leader: keep a stale ISR proposal") {
             self.withdraw_proposal(0);
         }
 
@@ -202,14 +202,14 @@ impl Leader {
     /// are joining it. `None` under min ISR, where the high watermark does not advance.
     pub(crate) fn committed_offset(&self, leader_durable: Offset, now_ms: u64) -> Option<Offset> {
         let leader_durable =
-            if marks::planted!("leader: commit before its own flush") { Offset(i64::MAX) } else { leader_durable };
+            if marks::injected_bug!("leader: commit before its own flush") { Offset(i64::MAX) } else { leader_durable };
         let is_awaited = |follower: &&FollowerProgress| {
             follower.is_in_isr
                 || ((follower.is_proposed || now_ms < follower.joining_until_ms)
-                    && !marks::planted!("leader: commit without a follower that is joining"))
+                    && !marks::injected_bug!("leader: commit without a follower that is joining"))
         };
 
-        (self.has_min_isr() || marks::planted!("leader: commit under min ISR")).then(|| {
+        (self.has_min_isr() || marks::injected_bug!("leader: commit under min ISR")).then(|| {
             let durable = self.followers.iter().filter(is_awaited).map(FollowerProgress::durable_offset);
             durable.fold(leader_durable, Offset::min)
         })
@@ -239,7 +239,7 @@ impl Leader {
         follower.last_fetch_ms = now_ms;
 
         // Only durable records count as acknowledged, and only as far as the logs are known to match.
-        fetch.durable_offset = if marks::planted!("leader: treat fetched records as durable") {
+        fetch.durable_offset = if marks::injected_bug!("leader: treat fetched records as durable") {
             fetch_offset.0
         } else {
             fetch.durable_offset.min(fetch_offset.0)

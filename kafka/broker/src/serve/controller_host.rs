@@ -113,7 +113,7 @@ impl<C: Chunk> ControllerHost<C> {
     /// it waits for the earlier changes, as in Kafka: a topic that "already exists" may not be durable yet.
     fn awaited_change(&mut self, own_ticket: Option<ChangeTicket>) -> Option<ChangeTicket> {
         let ticket = own_ticket.or_else(|| self.controller()?.last_unfinished());
-        ticket.filter(|_| !marks::planted!("broker: acknowledge a change before it is durable"))
+        ticket.filter(|_| !marks::injected_bug!("broker: acknowledge a change before it is durable"))
     }
 
     fn take(&mut self, wanted: impl Fn(&PendingChange) -> bool) -> Vec<PendingChange> {

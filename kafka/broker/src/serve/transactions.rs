@@ -21,7 +21,7 @@ use crate::txn::coordinator::{Markers, TxnOutput};
 use crate::txn::operation::{TxnOperation, TxnOutcome, TxnRequest, TxnResult};
 use crate::txn::remote;
 use crate::txn::service::{MarkersWithEpoch, Verifications};
-use crate::txn::state::EPOCH_BUMP_SINCE;
+use crate::txn::state::TRANSACTION_VERSION_2;
 use crate::{Broker, ShardId, Storage};
 use protocol::batch::Marker;
 use protocol::{ApiKey, ErrorCode};
@@ -202,7 +202,7 @@ impl<S: Storage> Broker<S> {
             producer_id: markers.producer_id,
             epoch: markers.epoch,
             marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
-            bumps_epoch: markers.version >= EPOCH_BUMP_SINCE,
+            bumps_epoch: markers.version >= TRANSACTION_VERSION_2,
             // Only a cluster with other brokers can have a newer coordinator, so only there is the epoch checked.
             may_be_stale: self.image.has_peers(),
         };
@@ -241,7 +241,7 @@ impl<S: Storage> Broker<S> {
             }
             let partitions = verifications.iter().map(|(partition, _)| partition.clone()).collect();
             let request = if adds_partition {
-                TxnRequest::Add { producer, partitions, version: EPOCH_BUMP_SINCE }
+                TxnRequest::Add { producer, partitions, version: TRANSACTION_VERSION_2 }
             } else {
                 TxnRequest::Verify { producer, partitions }
             };

@@ -119,7 +119,7 @@ impl Window {
     /// The first offset from `from` on that can be acquired, and its run. It may be beyond the end of the log.
     pub(super) fn next_available(&self, from: i64, config: &ShareConfig) -> Option<(i64, &Run)> {
         let run = self.runs[self.index_of(from)..].iter().find(|run| {
-            run.is_available() || (run.held().is_some() && marks::planted!("share: acquire a locked record again"))
+            run.is_available() || (run.held().is_some() && marks::injected_bug!("share: acquire a locked record again"))
         })?;
         let offset = run.offsets.start.max(from);
         let has_room = run.delivery_count > 0 || offset - self.start() < config.locks_max;
@@ -251,7 +251,7 @@ impl Window {
             ..ShareState::NONE
         };
         if self.runs.iter().any(|run| run.state == State::Acknowledged)
-            && marks::planted!("share: confirm an accept without storing it")
+            && marks::injected_bug!("share: confirm an accept without storing it")
         {
             write = ShareState::NONE;
         }
@@ -407,7 +407,7 @@ impl Run {
 
 impl State {
     fn released(delivery_count: i16, config: &ShareConfig) -> State {
-        if delivery_count >= config.delivery_limit || marks::planted!("share: never redeliver a released record") {
+        if delivery_count >= config.delivery_limit || marks::injected_bug!("share: never redeliver a released record") {
             State::failed(Cause::DeliveryLimit, config)
         } else {
             State::Available

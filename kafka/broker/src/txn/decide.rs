@@ -5,7 +5,7 @@
 
 use super::operation::{TxnOutcome, TxnRequest, TxnResult};
 use super::settings::TxnSettings;
-use super::state::{EPOCH_BUMP_SINCE, NO_PRODUCER, State, Transaction};
+use super::state::{NO_PRODUCER, State, TRANSACTION_VERSION_2, Transaction};
 use crate::controller::producer_ids::Block;
 use crate::group::offsets::TopicPartition;
 use protocol::ErrorCode;
@@ -136,7 +136,7 @@ fn end(
     version: i16,
     context: &mut DecisionContext<'_>,
 ) -> Result<Decision, ErrorCode> {
-    let bumps_epoch = version >= EPOCH_BUMP_SINCE;
+    let bumps_epoch = version >= TRANSACTION_VERSION_2;
     let completed = if is_commit { State::CompleteCommit } else { State::CompleteAbort };
     let confirm_retry = Decision::Respond(Ok(TxnOutcome::Producer(txn.producer_id, txn.epoch)));
 
@@ -146,7 +146,7 @@ fn end(
     // The previous epoch alone does not prove a retry, because the InitProducerId of a new producer instance also bumps
     // the epoch. That resets `version` and `last_epoch`, so `was_bumped` is then false, and `check_producer` fences the
     // old instance.
-    let was_bumped = txn.version >= EPOCH_BUMP_SINCE || (txn.last_epoch >= 0 && txn.last_epoch == producer.1);
+    let was_bumped = txn.version >= TRANSACTION_VERSION_2 || (txn.last_epoch >= 0 && txn.last_epoch == producer.1);
     if bumps_epoch && is_retry && was_bumped {
         return match txn.state {
             state if state == completed && txn.epoch <= context.settings.epoch_max => Ok(confirm_retry),
@@ -182,8 +182,9 @@ fn end(
 /// producer id and none is available.
 pub(super) fn fence(ongoing: &Transaction, context: &mut DecisionContext<'_>) -> Option<Transaction> {
     assert_eq!(ongoing.state, State::Ongoing, "only an open transaction is aborted by the coordinator");
-    let bumps_epoch = !marks::planted!("coordinator: abort without raising the epoch");
-    let version = if context.settings.feature_level >= EPOCH_BUMP_SINCE && bumps_epoch { EPOCH_BUMP_SINCE } else { 0 };
+    let bumps_epoch = !marks::injected_bug!("coordinator: abort without raising the epoch");
+    let version =
+        if context.settings.feature_level >= TRANSACTION_VERSION_2 && bumps_epoch { TRANSACTION_VERSION_2 } else { 0 };
     prepare(ongoing, false, version, bumps_epoch, context)
 }
 
@@ -200,7 +201,7 @@ fn prepare(
 
     // The markers use the old producer id's last epoch. The next producer id takes effect once the transaction is
     // complete.
-    let is_exhausted = version >= EPOCH_BUMP_SINCE && txn.epoch >= context.settings.epoch_max;
+    let is_exhausted = version >= TRANSACTION_VERSION_2 && txn.epoch >= context.settings.epoch_max;
     if is_exhausted {
         marks::reached!("coordinator: a producer ran out of epochs");
     }

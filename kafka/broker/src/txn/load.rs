@@ -67,7 +67,7 @@ impl TxnCoordinator {
         // The log does not record which markers the previous coordinator delivered, so all are sent again.
         for id in &prepared {
             marks::reached!("coordinator: a decided transaction was found at startup");
-            self.start_markers(id, !marks::planted!("coordinator: send no markers after a restart"));
+            self.start_markers(id, !marks::injected_bug!("coordinator: send no markers after a restart"));
         }
     }
 

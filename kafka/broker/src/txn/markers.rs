@@ -94,7 +94,7 @@ impl TxnCoordinator {
         // A partition that has a later producer epoch already has this marker. Any other error is retried without
         // limit, because the outcome is decided.
         if matches!(result, Ok(()) | Err(ErrorCode::InvalidProducerEpoch))
-            || marks::planted!("coordinator: send each marker once")
+            || marks::injected_bug!("coordinator: send each marker once")
         {
             progress.unacknowledged.remove(topic_partition);
             if progress.unacknowledged.is_empty() {

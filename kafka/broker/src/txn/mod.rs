@@ -18,7 +18,7 @@
 //! returns through `handle_partition_response` (`serve/pending_requests.rs`). The coordinator learns that a record is
 //! durable through `deliver_append_results` (`serve/partitions.rs`).
 //!
-//! `marks::planted!` is false in a normal build. It injects a named bug, to check that the simulator finds it.
+//! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
 
 pub(crate) mod coordinator;
 mod decide;

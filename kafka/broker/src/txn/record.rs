@@ -6,7 +6,7 @@
 //! value  version i16 │ TransactionLogValue, or a tombstone, which removes the id
 //! ```
 
-use super::state::{EPOCH_BUMP_SINCE, NO_PRODUCER, State, Transaction, TxnId};
+use super::state::{NO_PRODUCER, State, TRANSACTION_VERSION_2, Transaction, TxnId};
 use crate::group::offsets::{TopicPartition, by_topic};
 use crate::group::records::prefixed;
 use protocol::batch::BatchBuilder;
@@ -73,7 +73,7 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(TxnId, 
     // `last_epoch` is not stored. Deriving it lets a new coordinator recognize the retry of an EndTxn that bumped the
     // epoch.
     let was_bumped =
-        value.client_transaction_version >= EPOCH_BUMP_SINCE && !matches!(state, State::Empty | State::Ongoing);
+        value.client_transaction_version >= TRANSACTION_VERSION_2 && !matches!(state, State::Empty | State::Ongoing);
     let transaction = Transaction {
         producer_id: value.producer_id,
         epoch: value.producer_epoch,

@@ -106,7 +106,7 @@ impl TxnCoordinator {
                     || response == Err(ErrorCode::InvalidTransactionTimeout);
                 if self.settings.may_be_zombie
                     && !skips_leadership_check
-                    && !marks::planted!("coordinator: refuse from memory")
+                    && !marks::injected_bug!("coordinator: refuse from memory")
                 {
                     self.write(id, txn.cloned());
                 }
@@ -141,7 +141,7 @@ impl TxnCoordinator {
         // The response depends on the newest state, so it waits until that is durable. For EndTxn, this is the prepare
         // record.
         match self.entries.get_mut(id).and_then(|entry| entry.writes.back_mut()) {
-            Some(write) if !marks::planted!("coordinator: respond before the record is durable") => {
+            Some(write) if !marks::injected_bug!("coordinator: respond before the record is durable") => {
                 // A record that a response waits for is no longer deferred.
                 if std::mem::take(&mut write.due_ms) > 0 {
                     self.unsubmitted.push_back(id.clone());

@@ -7,8 +7,8 @@ use std::sync::Arc;
 /// A transactional id.
 pub(crate) type TxnId = Arc<str>;
 
-/// The `transaction.version` from which every commit and abort bumps the producer epoch (KIP-890).
-pub(crate) const EPOCH_BUMP_SINCE: i16 = 2;
+/// From this `transaction.version` on, every commit and abort bumps the producer epoch (KIP-890).
+pub(crate) const TRANSACTION_VERSION_2: i16 = 2;
 
 /// The value of an absent producer id.
 pub(crate) const NO_PRODUCER: i64 = -1;
@@ -65,7 +65,7 @@ pub(crate) struct Transaction {
     pub(crate) updated_ms: i64,
     /// Wall clock, milliseconds; -1 before the first transaction.
     pub(crate) started_ms: i64,
-    /// The version of the transaction protocol that the client uses: see [`EPOCH_BUMP_SINCE`].
+    /// The version of the transaction protocol that the client uses: see [`TRANSACTION_VERSION_2`].
     pub(crate) version: i16,
 }
 

@@ -64,7 +64,7 @@ impl QuorumLog {
     /// Rolls to a new segment if the active one is lost, and requests a snapshot. Returns whether any file is lost.
     pub async fn leave_lost_files(&mut self) -> io::Result<bool> {
         let lost = self.expected_files().lost(&self.io).await;
-        if lost.is_empty() || marks::planted!("quorum: ignore deleted files") {
+        if lost.is_empty() || marks::injected_bug!("quorum: ignore deleted files") {
             return Ok(false);
         }
 

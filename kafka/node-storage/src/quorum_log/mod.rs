@@ -140,7 +140,7 @@ impl QuorumLog {
             DiskOp::SaveState(_) if self.is_private() => {}
             DiskOp::SaveState(text) => self.save_state(&text).await?,
             DiskOp::Append(batches) => self.append(batches).await?,
-            DiskOp::Flush if marks::planted!("quorum: skip the flush") => {}
+            DiskOp::Flush if marks::injected_bug!("quorum: skip the flush") => {}
             DiskOp::Flush => {
                 self.flush().await?;
                 self.acknowledge(self.end_at(self.end)).await?;

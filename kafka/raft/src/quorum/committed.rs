@@ -66,7 +66,7 @@ impl Quorum {
     }
 
     pub(super) fn record_committed_end(&mut self, end: OffsetAndEpoch) {
-        if !marks::planted!("quorum: ignore what other nodes know to be committed") {
+        if !marks::injected_bug!("quorum: ignore what other nodes know to be committed") {
             self.known_committed_end = self.known_committed_end.max(end);
         }
     }

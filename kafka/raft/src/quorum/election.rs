@@ -83,10 +83,10 @@ impl Quorum {
     /// Tallies the current round. Moves on if it is decided or has timed out, and otherwise requests the missing votes.
     pub(super) fn drive_election(&mut self) {
         let (Role::Prospective(election) | Role::Candidate(election)) = &self.role else { return };
-        // A majority of the voters wins. `planted!` injects a bug for the simulator, and is false in a normal build.
+        // A majority of the voters wins. `injected_bug!` is for the simulator, and is false in a normal build.
         let is_won = self
             .voters()
-            .has_majority(|voter| election.is_granted_by(voter) || marks::planted!("quorum: lead without votes"));
+            .has_majority(|voter| election.is_granted_by(voter) || marks::injected_bug!("quorum: lead without votes"));
 
         // Voters that have lost their disks and formatted new ones must not bootstrap a second quorum. The
         // bootstrap election, in which the log is empty, can therefore require every voter's vote.
@@ -167,7 +167,7 @@ impl Quorum {
         // to date as this one. That includes records that this replica has lost, or knows to be committed elsewhere.
         let is_up_to_date = requester_end
             >= self.log_end_before_loss.unwrap_or(self.log.end()).max(self.known_committed_end)
-            || marks::planted!("quorum: vote for a shorter log");
+            || marks::injected_bug!("quorum: vote for a shorter log");
         let is_up_to_date = is_up_to_date && (requester_end.offset == 0 || !self.may_have_been_reformatted());
         let granted = match (&self.role, self.election_state.voted) {
             // A leader, and a follower that is in contact with it, see no reason for an election.

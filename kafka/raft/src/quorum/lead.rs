@@ -167,7 +167,7 @@ impl Quorum {
     fn advance_high_watermark(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         let flushed = |voter: ReplicaKey| {
-            if voter.matches(self.config.local) || marks::planted!("quorum: commit without a majority") {
+            if voter.matches(self.config.local) || marks::injected_bug!("quorum: commit without a majority") {
                 Some(self.flushed_offset)
             } else {
                 leader.replicas.progress(voter).end_offset

@@ -49,7 +49,7 @@ impl Quorum {
             _ if !self.wants_to_join || self.kraft_version() == 0 => return,
             Some(entry) if entry.key.matches(self.config.local) => return,
             // The entry has this node's id but the directory id of a lost disk. It must be removed before the addition.
-            Some(_) if marks::planted!("quorum: leave a lost disk among the voters") => return,
+            Some(_) if marks::injected_bug!("quorum: leave a lost disk among the voters") => return,
             Some(lost_disk) => self.remove_request(lost_disk.key),
             None => self.add_request(),
         };

@@ -19,7 +19,7 @@
 //!
 //! Every response enters through `responses`, and every state change goes through `role`.
 //!
-//! `marks::planted!` is false in a normal build. It injects a named bug, to check that the simulator finds it.
+//! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
 
 mod change_voters;
 mod committed;

@@ -140,7 +140,7 @@ impl Manifest {
 
     /// Whether the leader of this epoch must stop writing.
     pub(crate) fn fences(&self, leader_epoch: i32) -> bool {
-        let is_superseded = self.leader_epoch > leader_epoch && !marks::planted!("tiering: ignore a higher epoch");
+        let is_superseded = self.leader_epoch > leader_epoch && !marks::injected_bug!("tiering: ignore a higher epoch");
         self.is_deleted || is_superseded
     }
 
@@ -243,7 +243,7 @@ impl PageEntry {
 
 impl Garbage {
     pub(crate) fn is_due(&self, now_ms: i64) -> bool {
-        self.due_ms.is_some_and(|due_ms| due_ms <= now_ms) || marks::planted!("tiering: skip the grace period")
+        self.due_ms.is_some_and(|due_ms| due_ms <= now_ms) || marks::injected_bug!("tiering: skip the grace period")
     }
 }
 

@@ -120,14 +120,15 @@ impl Inner {
     ) -> Result<(), Failure> {
         let stored = self.calls.list(&keys::partition_directory(partition)).await?;
         let mut listed = self.listed_keys(manifest).await?;
-        if marks::planted!("tiering: sweep listed objects") {
+        if marks::injected_bug!("tiering: sweep listed objects") {
             listed.clear();
         }
 
         // Other objects of this or a later epoch may be on their way into the manifest.
         let abandoned: BTreeSet<&String> = abandoned.iter().collect();
         let can_never_commit = |key: &String| {
-            let is_over = |epoch| epoch < manifest.leader_epoch || marks::planted!("tiering: sweep uploads in flight");
+            let is_over =
+                |epoch| epoch < manifest.leader_epoch || marks::injected_bug!("tiering: sweep uploads in flight");
             keys::writer_epoch(key).is_some_and(is_over) || abandoned.contains(key)
         };
         let unlisted = stored.into_iter().map(|object| object.key).filter(|key| !listed.contains(key));

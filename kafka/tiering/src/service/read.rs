@@ -98,7 +98,7 @@ impl Inner {
     ) -> Result<Vec<u8>, ReadError> {
         let mut batches = if let Some(batches) = downloaded.filter(|bytes| block.span.verify(bytes).is_ok()) {
             batches
-        } else if marks::planted!("tiering: serve a block unverified") && block.span.size_bytes > 0 {
+        } else if marks::injected_bug!("tiering: serve a block unverified") && block.span.size_bytes > 0 {
             self.get_checked(&extent.key, Some(block.span.range()), Ok).await?.0
         } else {
             self.get_span(&extent.key, block.span).await?

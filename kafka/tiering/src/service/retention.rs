@@ -49,7 +49,7 @@ impl Inner {
                 Some(_) => {}
                 None => manifest.clear(),
             }
-            if marks::planted!("tiering: delete before the manifest write") {
+            if marks::injected_bug!("tiering: delete before the manifest write") {
                 self.delete_garbage(partition, &manifest.garbage).await?;
             }
             for garbage in &mut manifest.garbage {

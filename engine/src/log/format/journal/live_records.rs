@@ -112,7 +112,7 @@ impl<'a> LiveRecords<'a> {
                 let (header, ordinal) = (control.header, (found.block.sequence, control.index));
                 match header.kind {
                     RecordKind::Batches => {}
-                    RecordKind::Invalidation if marks::planted!("engine: ignore journal invalidations") => {}
+                    RecordKind::Invalidation if marks::injected_bug!("engine: ignore journal invalidations") => {}
                     RecordKind::Invalidation => {
                         marks::reached!("engine: journal records were invalidated");
                         invalidations.insert((header.topic_id, header.partition), ordinal);

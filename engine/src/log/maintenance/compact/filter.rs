@@ -101,7 +101,7 @@ impl Filter {
         batch: &BatchView<'_>,
     ) -> Result<Option<i64>, FilterError> {
         let is_relevant =
-            !is_aborted(&self.aborted, batch) || marks::planted!("engine: compaction indexes aborted records");
+            !is_aborted(&self.aborted, batch) || marks::injected_bug!("engine: compaction indexes aborted records");
         if batch.is_control() || batch.last_offset() < self.from || !is_relevant {
             return Ok(None);
         }
@@ -221,7 +221,7 @@ impl Filter {
         }
         let is_expired = batch.last_offset() < self.keeps_tombstones_from
             && batch.delete_horizon_ms().is_some_and(|horizon| horizon <= self.wall.0);
-        let is_expired = is_expired || marks::planted!("engine: compaction drops tombstones at once");
+        let is_expired = is_expired || marks::injected_bug!("engine: compaction drops tombstones at once");
         let opened = self.open(io, throttle, batch).await?;
         let mut walk = Walk::default();
         while self.keep_next(&opened, &mut walk, is_expired)? {
@@ -299,7 +299,7 @@ fn is_aborted(aborted: &AbortedTransactions, batch: &BatchView<'_>) -> bool {
 
 /// Whether no later record has this record's key. `key` is `None` if `live` covers the record.
 fn is_latest(offset: i64, keys: &OffsetMap, live: Option<&LiveOffsets>, key: Option<(KeyHash, i64)>) -> bool {
-    let is_missed = marks::planted!("engine: compaction removes the newest record of a key");
+    let is_missed = marks::injected_bug!("engine: compaction removes the newest record of a key");
     match key {
         Some((key, _)) if is_missed => keys.latest_offset(key).is_none(),
         Some((key, _)) => keys.latest_offset(key).is_none_or(|newest| newest <= offset),

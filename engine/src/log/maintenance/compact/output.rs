@@ -114,7 +114,7 @@ impl Output {
         }
         let synced = async {
             file_ops::set_len(io, &self.file, self.index.bytes).await?;
-            if marks::planted!("engine: swap what compaction has not flushed") {
+            if marks::injected_bug!("engine: swap what compaction has not flushed") {
                 return Ok(());
             }
             file_ops::sync_data(io, &self.file).await

@@ -43,7 +43,7 @@ pub(super) async fn begin(io: &Io, mut pass: Box<Pass>, ticket: KeyMemoryTicket)
     }
 
     // Recovery must know where offsets may have gaps before the first one is on disk.
-    if marks::planted!("engine: forget where compaction leaves gaps") {
+    if marks::injected_bug!("engine: forget where compaction leaves gaps") {
         return Step::Ready(pass);
     }
     match write_checkpoint(io, &pass.dir, pass.checkpoint).await {

@@ -17,7 +17,7 @@ use std::path::Path;
 
 /// Once this has succeeded, recovery would complete the swap.
 pub(crate) async fn commit(io: &Io, dir: &Path, base: i64) -> io::Result<()> {
-    if marks::planted!("engine: remove what compaction read before its swap is durable") {
+    if marks::injected_bug!("engine: remove what compaction read before its swap is durable") {
         return Ok(());
     }
     file_ops::rename(io, &names::cleaned(dir, base), &names::swap(dir, base)).await?;
@@ -44,7 +44,7 @@ pub(crate) async fn finish(io: &Io, dir: &Path, base: i64, others: &[i64]) -> io
         file_ops::unlink(io, &names::segment(dir, other)).await?;
     }
     file_ops::sync_dir_with_retry(io, dir).await?;
-    if marks::planted!("engine: remove what compaction read before its swap is durable") {
+    if marks::injected_bug!("engine: remove what compaction read before its swap is durable") {
         file_ops::rename(io, &names::cleaned(dir, base), &names::swap(dir, base)).await?;
     }
     file_ops::rename(io, &names::swap(dir, base), &names::segment(dir, base)).await?;

@@ -133,7 +133,7 @@ pub(super) async fn complete_segment(
 async fn trim_and_flush(io: &Io, path: &Path, len: u64) -> io::Result<()> {
     let file = OpenFile::open(io, path, OpenMode::Write).await?;
     file_ops::set_len(io, &file, len).await?;
-    if marks::planted!("engine: leave a moved log unflushed in its new directory") {
+    if marks::injected_bug!("engine: leave a moved log unflushed in its new directory") {
         return Ok(());
     }
     file_ops::sync_data(io, &file).await
@@ -163,7 +163,7 @@ impl FinalizeJob {
         for name in [names::COMPACTED, names::REMOTE_STATE] {
             copy_small(io, &self.from.join(name), &self.future_dir.join(name), STATE_BYTES_MAX).await?;
         }
-        if has_gaps(io, &self.from).await? && !marks::planted!("engine: move a log without its gaps file") {
+        if has_gaps(io, &self.from).await? && !marks::injected_bug!("engine: move a log without its gaps file") {
             gaps::create_gaps_file(io, &self.future_dir).await?;
         }
         for &upto in &self.snapshots {

@@ -181,7 +181,7 @@ async fn replay_segment(io: &Io, segment: &Path, sealed: u64, records: &[(u64, &
     for (at, bytes) in merge_adjacent(&wanted) {
         io.call(Op::WriteV { file: file.id, at, bufs: vec![Slice::from(bytes)] }).await.result?;
     }
-    if !marks::planted!("engine: remove the journal before its segments are flushed") {
+    if !marks::injected_bug!("engine: remove the journal before its segments are flushed") {
         file_ops::sync_data(io, &file).await?;
     }
     Ok(Some(wanted.len()))
@@ -196,7 +196,7 @@ async fn compacted_below(io: &Io, dir: &Path) -> io::Result<i64> {
 
 /// Whether the batches of a record start below `offset`.
 fn is_below(batches: &[u8], offset: i64) -> bool {
-    if marks::planted!("engine: replay the journal over compacted batches") {
+    if marks::injected_bug!("engine: replay the journal over compacted batches") {
         return false;
     }
     batches.first_chunk().is_some_and(|base| i64::from_be_bytes(*base) < offset)

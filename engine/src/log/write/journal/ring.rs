@@ -155,7 +155,7 @@ impl<T: Default> Ring<T> {
         // The block does not fit the current region, so it needs the next one.
         let next = (self.current + 1) % JOURNAL_REGIONS;
         let Region { last, end, .. } = self.regions[next];
-        let is_free = end <= self.released || marks::planted!("engine: overwrite live journal blocks");
+        let is_free = end <= self.released || marks::injected_bug!("engine: overwrite live journal blocks");
         match (is_free, last < self.durable_needed) {
             (true, true) => BlockSlot::At(next as u64 * self.stride, self.block_max()),
             (true, false) if self.at < self.region_bytes && self.in_flight.iter().all(|it| it.needed <= last) => {
@@ -199,7 +199,7 @@ impl<T: Default> Ring<T> {
         block.is_done = true;
 
         let mut durable = Vec::new();
-        if marks::planted!("engine: treat a journal block as durable before earlier ones") {
+        if marks::injected_bug!("engine: treat a journal block as durable before earlier ones") {
             durable.push((block.position, std::mem::take(&mut block.payload)));
         }
         while let Some(block) = self.in_flight.pop_front_if(|block| block.is_done) {

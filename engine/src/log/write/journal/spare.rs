@@ -106,7 +106,8 @@ async fn erase(io: &Io, log_dir: &Path, retired: &Path, temporary: &Path, bytes:
     zeros.fill_zero(BLOCK_BYTES as usize);
     let (zeros, file) = (zeros.freeze(), OpenFile::open(io, temporary, write_mode(io)).await?);
     let stride = file.len / JOURNAL_UNIT * BLOCK_BYTES;
-    let count = if marks::planted!("engine: reuse a journal without erasing it") { 0 } else { JOURNAL_REGIONS as u64 };
+    let count =
+        if marks::injected_bug!("engine: reuse a journal without erasing it") { 0 } else { JOURNAL_REGIONS as u64 };
     for region in 0..count {
         io.call(Op::WriteV { file: file.id, at: region * stride, bufs: vec![zeros.clone()] }).await.result?;
     }

@@ -201,7 +201,7 @@ impl Track {
     /// A failed write may still take effect. Its sections then duplicate those of the next object.
     pub(super) fn handle_failure(&mut self) {
         if let Some(placement) = &mut self.placement {
-            if marks::planted!("tiering: take a failed journal write for a write") {
+            if marks::injected_bug!("tiering: take a failed journal write for a write") {
                 placement.stored.clone_from(&placement.draft);
             }
             placement.draft.clone_from(&placement.stored);

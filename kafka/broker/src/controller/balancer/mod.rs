@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, HashMap};
 use survey::{Planned, Survey};
 
 /// Takes a step towards removing a node from the voters: see [`raft::Quorum::retire_voter`].
-pub(crate) type RetireVoter<'a> = &'a mut dyn FnMut(i32) -> Result<bool, raft::Refusal>;
+pub(crate) type RetireVoter<'a> = &'a mut dyn FnMut(i32) -> Result<bool, raft::VoterChangeError>;
 
 /// A DescribeLogDirs request to one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

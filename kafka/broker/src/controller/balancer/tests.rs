@@ -3,7 +3,7 @@
 use super::*;
 use crate::config::Values;
 use crate::config::alter::{Operation, Step};
-use crate::controller::plan::{How, Layout, NewTopic, Rejection, Target};
+use crate::controller::plan::{ConfigChange, ConfigResource, Layout, NewTopic, Rejection};
 use crate::controller::random::Random;
 use crate::controller::sessions::Sessions;
 use crate::controller::tests::settle;
@@ -52,7 +52,7 @@ impl Rig {
 
     fn set(&mut self, key: &str, value: &str) -> Result<(), Rejection> {
         let step = Step { key: key.to_owned(), operation: Operation::Set, value: value.to_owned() };
-        self.change(|plan| plan.alter_configs(&Target::AllBrokers, &How::Steps(vec![step])))
+        self.change(|plan| plan.alter_configs(&ConfigResource::AllBrokers, &ConfigChange::Steps(vec![step])))
     }
 
     fn run(&mut self, seconds: u64) {
@@ -294,7 +294,7 @@ fn a_decommissioned_broker_stays_empty_and_is_unregistered_when_it_stops() {
 
     // Neither a restart nor a replacement of all cluster-wide configs brings it back.
     let values = [("min.insync.replicas", "2"), ("balancer.enable", "true")].map(|(k, v)| (k.to_owned(), v.to_owned()));
-    rig.change(|plan| plan.alter_configs(&Target::AllBrokers, &How::Replace(values.into()))).unwrap();
+    rig.change(|plan| plan.alter_configs(&ConfigResource::AllBrokers, &ConfigChange::Replace(values.into()))).unwrap();
     rig.change(|plan| register(plan, 3, 'a'));
     rig.run(3);
     assert_eq!(rig.replicas(), [4, 4, 0]);

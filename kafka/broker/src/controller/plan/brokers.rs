@@ -196,7 +196,7 @@ impl Plan {
             self.change_broker(id, BrokerRegistrationChangeRecord { fenced: -1, ..Default::default() });
             self.replicate_internal_topics();
         }
-        if sessions.is_cut_off(id) {
+        if sessions.has_unreachable_peers(id) {
             self.move_leaders_from(id, sessions);
         }
 

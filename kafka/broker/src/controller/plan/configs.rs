@@ -20,7 +20,7 @@ use protocol::internal::state::is_cluster_state;
 
 /// The resource whose configuration is altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
+pub enum ConfigResource {
     /// A topic, by name.
     Topic(String),
     /// One broker, by id.
@@ -33,22 +33,22 @@ pub enum Target {
     ClientMetrics(String),
 }
 
-impl Target {
+impl ConfigResource {
     /// The type and name under which the metadata has its configs.
     fn resource(&self) -> (ResourceType, String) {
         match self {
-            Target::Topic(name) => (ResourceType::Topic, name.clone()),
-            Target::Broker(id) => (ResourceType::Broker, id.to_string()),
-            Target::AllBrokers => (ResourceType::Broker, String::new()),
-            Target::Group(name) => (ResourceType::Group, name.clone()),
-            Target::ClientMetrics(name) => (ResourceType::ClientMetrics, name.clone()),
+            ConfigResource::Topic(name) => (ResourceType::Topic, name.clone()),
+            ConfigResource::Broker(id) => (ResourceType::Broker, id.to_string()),
+            ConfigResource::AllBrokers => (ResourceType::Broker, String::new()),
+            ConfigResource::Group(name) => (ResourceType::Group, name.clone()),
+            ConfigResource::ClientMetrics(name) => (ResourceType::ClientMetrics, name.clone()),
         }
     }
 }
 
 /// How a configuration is altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum How {
+pub enum ConfigChange {
     /// IncrementalAlterConfigs: operations on some keys. The others keep their values.
     Steps(Vec<Step>),
     /// AlterConfigs: these values replace all that were set.
@@ -57,21 +57,21 @@ pub enum How {
 
 impl Plan {
     /// Plans the alteration of one resource.
-    pub fn alter_configs(&mut self, target: &Target, how: &How) -> Result<(), Rejection> {
+    pub fn alter_configs(&mut self, target: &ConfigResource, how: &ConfigChange) -> Result<(), Rejection> {
         check_name(target)?;
         self.check_recovery_can_finish(how)?;
         let (kind, name) = target.resource();
         let before = self.image.configs(kind, &name).cloned().unwrap_or_default();
         let mut after = match how {
-            How::Replace(values) if *target == Target::AllBrokers => {
+            ConfigChange::Replace(values) if *target == ConfigResource::AllBrokers => {
                 // A tool that replaces all settings does not mean to delete the cluster's state.
                 let mut after = before.clone();
                 after.retain(|key, _| is_cluster_state(key));
                 after.extend(values.clone());
                 after
             }
-            How::Replace(values) => values.clone(),
-            How::Steps(steps) => alter::apply(&before, steps, &KeysOf { target, image: &self.image })
+            ConfigChange::Replace(values) => values.clone(),
+            ConfigChange::Steps(steps) => alter::apply(&before, steps, &KeysOf { target, image: &self.image })
                 .map_err(|error| not_a_list(target, &error))?,
         };
 
@@ -85,12 +85,14 @@ impl Plan {
 
         let starts_tiering = kind == ResourceType::Topic && starts_tiering(how, &before, &after);
         let checked = self.check_configs(target, &before, &after).and_then(|()| match target {
-            Target::Topic(_) if starts_tiering => self.check_enabling_tiering(&name, &after),
-            Target::Topic(_) if remote::is_tiered(&before) => self.check_tiered_change(&before, &after),
-            Target::Broker(_) | Target::AllBrokers => self.check_tiering_defaults(target, &before, &after),
-            Target::Topic(_) | Target::Group(_) | Target::ClientMetrics(_) => Ok(()),
+            ConfigResource::Topic(_) if starts_tiering => self.check_enabling_tiering(&name, &after),
+            ConfigResource::Topic(_) if remote::is_tiered(&before) => self.check_tiered_change(&before, &after),
+            ConfigResource::Broker(_) | ConfigResource::AllBrokers => {
+                self.check_tiering_defaults(target, &before, &after)
+            }
+            ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => Ok(()),
         });
-        if !marks::planted!("broker: record an alteration that is refused") {
+        if !marks::injected_bug!("broker: record an alteration that is refused") {
             checked.clone()?;
         }
         if kind == ResourceType::Topic && self.image.topic(&name).is_none() {
@@ -118,7 +120,7 @@ impl Plan {
         checked
     }
 
-    fn check_configs(&self, target: &Target, before: &Values, values: &Values) -> Result<(), Rejection> {
+    fn check_configs(&self, target: &ConfigResource, before: &Values, values: &Values) -> Result<(), Rejection> {
         // A value that Kafka or an earlier release stored must not block changes of other keys.
         let mut changed = values.clone();
         changed.retain(|key, value| before.get(key) != Some(value));
@@ -134,47 +136,49 @@ impl Plan {
         check_sizes(&changed)?;
         let pins_min_isr = self.image.has_elr() && self.image.has_peers();
         match target {
-            Target::Broker(_) if !self.image.supports_cordons() && changed.contains_key(cordon::KEY) => {
+            ConfigResource::Broker(_) if !self.image.supports_cordons() && changed.contains_key(cordon::KEY) => {
                 let message = "The cordoned.log.dirs configuration value cannot be set because it requires \
                                metadata.version >= 4.3-IV0";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
             // The controller and the leader must agree on when the high watermark stops advancing.
-            Target::Broker(_) if pins_min_isr && changed.contains_key(MIN_ISR) => {
+            ConfigResource::Broker(_) if pins_min_isr && changed.contains_key(MIN_ISR) => {
                 let message = "Broker-level min.insync.replicas cannot be altered while ELR is enabled.";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
-            Target::AllBrokers if pins_min_isr && before.contains_key(MIN_ISR) && !values.contains_key(MIN_ISR) => {
+            ConfigResource::AllBrokers
+                if pins_min_isr && before.contains_key(MIN_ISR) && !values.contains_key(MIN_ISR) =>
+            {
                 let message = "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.";
                 Err(Rejection::new(ErrorCode::InvalidConfig, message))
             }
-            Target::Topic(name) => {
+            ConfigResource::Topic(name) => {
                 changed.iter().try_for_each(|(key, value)| topic::validate(key, value))?;
                 check_compaction_lags(&self.image, values)?;
                 self.check_region_settings(name, values)?;
                 internal::check(&self.image, name, values)
             }
-            Target::Broker(_) if changed.keys().any(|key| key.starts_with(region::PREFIX)) => {
+            ConfigResource::Broker(_) if changed.keys().any(|key| key.starts_with(region::PREFIX)) => {
                 Err(invalid_request("region.* has no effect on one broker; `ringlog region` sets it for all."))
             }
-            Target::Broker(_) if STATE_KEYS.iter().any(|key| changed.contains_key(*key)) => Err(invalid_request(
-                format!("{} have no effect on one broker; set them for all.", STATE_KEYS.join(", ")),
-            )),
+            ConfigResource::Broker(_) if STATE_KEYS.iter().any(|key| changed.contains_key(*key)) => Err(
+                invalid_request(format!("{} have no effect on one broker; set them for all.", STATE_KEYS.join(", "))),
+            ),
             // It would steer the whole cluster, but only while that node is the active controller.
-            Target::Broker(_) if changed.keys().any(|key| key.starts_with("balancer.")) => {
+            ConfigResource::Broker(_) if changed.keys().any(|key| key.starts_with("balancer.")) => {
                 Err(invalid_request("balancer.* applies to the whole cluster; set it for the default broker."))
             }
-            Target::Broker(_) if changed.keys().any(|key| key.starts_with("remote.log.backup.")) => {
+            ConfigResource::Broker(_) if changed.keys().any(|key| key.starts_with("remote.log.backup.")) => {
                 Err(invalid_request("remote.log.backup.* applies to the whole cluster; set it for the default broker."))
             }
-            Target::Broker(_) => validate_broker(Whose::One),
-            Target::AllBrokers => {
+            ConfigResource::Broker(_) => validate_broker(Whose::One),
+            ConfigResource::AllBrokers => {
                 validate_broker(Whose::All)?;
                 self.check_balancer_state(&changed)?;
                 self.check_backup(&changed)?;
                 self.check_region(values)
             }
-            Target::Group(_) => {
+            ConfigResource::Group(_) => {
                 group::validate(self.image.layers(), values)?;
                 // Kafka accepts a name that no topic can have, and then drops the group's dead letters.
                 let name = changed.get(group::DEAD_LETTER_TOPIC).map(|it| it.trim()).filter(|it| !it.is_empty());
@@ -182,7 +186,7 @@ impl Plan {
                     Rejection::new(ErrorCode::InvalidConfig, format!("{}: {error}", group::DEAD_LETTER_TOPIC))
                 })
             }
-            Target::ClientMetrics(_) => client_metrics::validate(values).map_err(|fault| match fault {
+            ConfigResource::ClientMetrics(_) => client_metrics::validate(values).map_err(|fault| match fault {
                 Fault::Config(error) => error.into(),
                 Fault::Request(error) => as_invalid_request(error),
             }),
@@ -192,7 +196,7 @@ impl Plan {
     /// Plans a record for each key that differs.
     pub(super) fn push_configs(&mut self, kind: ResourceType, name: &str, before: &Values, after: &Values) {
         for (key, value) in config_changes(before, after) {
-            if marks::planted!("broker: record half of an alteration") && key > "d" {
+            if marks::injected_bug!("broker: record half of an alteration") && key > "d" {
                 continue;
             }
             let needs_tiering = value.is_some_and(|value| topic::needs_tiered_storage(key, value));
@@ -209,18 +213,27 @@ impl Plan {
 }
 
 /// Whether a topic's alteration enables tiered storage. A value that is stored without effect must be set again by name.
-fn starts_tiering(how: &How, before: &Values, after: &Values) -> bool {
-    let is_named = matches!(how, How::Steps(steps) if steps.iter().any(|step| step.key == remote::ENABLE));
+fn starts_tiering(how: &ConfigChange, before: &Values, after: &Values) -> bool {
+    let is_named = matches!(how, ConfigChange::Steps(steps) if steps.iter().any(|step| step.key == remote::ENABLE));
     remote::is_requested(after) && !remote::is_tiered(before) && (is_named || !remote::is_requested(before))
 }
 
-fn check_name(target: &Target) -> Result<(), Rejection> {
+fn check_name(target: &ConfigResource) -> Result<(), Rejection> {
     match target {
-        Target::Topic(name) if name.is_empty() => Err(invalid_request("Default topic resources are not allowed.")),
-        Target::Group(name) if name.is_empty() => Err(invalid_request("Default group resources are not allowed.")),
-        Target::ClientMetrics(name) if name.is_empty() => Err(invalid_request("Subscription name can't be empty")),
-        Target::Topic(name) => Ok(names::validate(name)?),
-        Target::Broker(_) | Target::AllBrokers | Target::Group(_) | Target::ClientMetrics(_) => Ok(()),
+        ConfigResource::Topic(name) if name.is_empty() => {
+            Err(invalid_request("Default topic resources are not allowed."))
+        }
+        ConfigResource::Group(name) if name.is_empty() => {
+            Err(invalid_request("Default group resources are not allowed."))
+        }
+        ConfigResource::ClientMetrics(name) if name.is_empty() => {
+            Err(invalid_request("Subscription name can't be empty"))
+        }
+        ConfigResource::Topic(name) => Ok(names::validate(name)?),
+        ConfigResource::Broker(_)
+        | ConfigResource::AllBrokers
+        | ConfigResource::Group(_)
+        | ConfigResource::ClientMetrics(_) => Ok(()),
     }
 }
 
@@ -268,12 +281,14 @@ fn invalid_request(message: impl Into<String>) -> Rejection {
     Rejection::new(ErrorCode::InvalidRequest, message)
 }
 
-fn not_a_list(target: &Target, error: &NotAList) -> Rejection {
+fn not_a_list(target: &ConfigResource, error: &NotAList) -> Rejection {
     let key = &error.key;
     let operation = error.operation.name();
     let message = match target {
-        Target::Broker(_) | Target::AllBrokers if broker::find(key).is_none() => format!("Unknown config name: {key}"),
-        Target::Broker(_) | Target::AllBrokers => {
+        ConfigResource::Broker(_) | ConfigResource::AllBrokers if broker::find(key).is_none() => {
+            format!("Unknown config name: {key}")
+        }
+        ConfigResource::Broker(_) | ConfigResource::AllBrokers => {
             format!("Config value {} is not allowed for config key: {key}", operation.to_ascii_lowercase())
         }
         _ => format!("Can't {operation} to key {key} because its type is not LIST."),
@@ -283,29 +298,31 @@ fn not_a_list(target: &Target, error: &NotAList) -> Rejection {
 
 /// The keys of a target, for [`alter::apply`].
 struct KeysOf<'a> {
-    target: &'a Target,
+    target: &'a ConfigResource,
     image: &'a MetadataImage,
 }
 
 impl Keys for KeysOf<'_> {
     fn kind(&self, key: &str) -> Option<Kind> {
         match self.target {
-            Target::Topic(_) => topic::find(key).map(|key| key.kind),
-            Target::Broker(_) | Target::AllBrokers => broker::find(key).map(|key| key.kind),
-            Target::Group(_) => group::find(key).map(|key| key.kind),
+            ConfigResource::Topic(_) => topic::find(key).map(|key| key.kind),
+            ConfigResource::Broker(_) | ConfigResource::AllBrokers => broker::find(key).map(|key| key.kind),
+            ConfigResource::Group(_) => group::find(key).map(|key| key.kind),
             // Kafka allows no APPEND or SUBTRACT here either, although two keys are lists.
-            Target::ClientMetrics(_) => None,
+            ConfigResource::ClientMetrics(_) => None,
         }
     }
 
     fn standing(&self, key: &str) -> String {
         let none = Values::new();
         match self.target {
-            Target::Topic(_) => topic::find(key).map(|key| self.image.layers().topic_value(key, &none).0.into_owned()),
-            Target::Broker(_) | Target::AllBrokers => {
+            ConfigResource::Topic(_) => {
+                topic::find(key).map(|key| self.image.layers().topic_value(key, &none).0.into_owned())
+            }
+            ConfigResource::Broker(_) | ConfigResource::AllBrokers => {
                 self.image.layers().broker_value(key).map(|(value, _)| value.into_owned())
             }
-            Target::Group(_) | Target::ClientMetrics(_) => None,
+            ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => None,
         }
         .unwrap_or_default()
     }
@@ -339,7 +356,7 @@ mod tests {
         let mut plan = Plan::new(image.with(&records, 4).unwrap());
 
         let values = Values::from([("log.retention.ms".to_owned(), "9".to_owned())]);
-        plan.alter_configs(&Target::AllBrokers, &How::Replace(values)).unwrap();
+        plan.alter_configs(&ConfigResource::AllBrokers, &ConfigChange::Replace(values)).unwrap();
 
         // Without its role, a follower region would accept writes.
         for (key, value) in state.into_iter().chain([("log.retention.ms", "9")]) {
@@ -359,15 +376,15 @@ mod tests {
         ];
         let image = MetadataImage::default().with(&records, 4).unwrap();
         let mut plan = Plan::new(image);
-        let mut set = |target: &Target, key: &str| {
+        let mut set = |target: &ConfigResource, key: &str| {
             let step = Step { key: key.to_owned(), operation: Operation::Set, value: "9".to_owned() };
-            plan.alter_configs(target, &How::Steps(vec![step])).is_ok()
+            plan.alter_configs(target, &ConfigChange::Steps(vec![step])).is_ok()
         };
         for (target, good, bad) in [
-            (Target::Topic("t".to_owned()), "retention.ms", "message.format.version"),
-            (Target::Broker(1), "log.retention.ms", inherited),
-            (Target::Broker(1), "log.roll.ms", region::PEER),
-            (Target::AllBrokers, "log.retention.ms", inherited),
+            (ConfigResource::Topic("t".to_owned()), "retention.ms", "message.format.version"),
+            (ConfigResource::Broker(1), "log.retention.ms", inherited),
+            (ConfigResource::Broker(1), "log.roll.ms", region::PEER),
+            (ConfigResource::AllBrokers, "log.retention.ms", inherited),
         ] {
             assert_eq!([set(&target, good), set(&target, bad)], [true, false], "{target:?}");
         }

@@ -116,7 +116,7 @@ impl Plan {
 
         let before = self.image.clone();
         let old = old.filter(|it| !it.log_dirs.is_empty());
-        let old = old.filter(|_| !marks::planted!("controller: ignore which directory had a replica"));
+        let old = old.filter(|_| !marks::injected_bug!("controller: ignore which directory had a replica"));
 
         let mut waiting = Vec::new();
         for partition in before.partitions().filter(|it| it.replicas.contains(&id)) {

@@ -49,9 +49,11 @@ impl Plan {
         let before = self.image.clone();
         for topic in before.topics() {
             for old in topic.partitions.iter().filter(|it| it.leader == broker) {
-                if old.isr.iter().filter(|id| !sessions.is_cut_off(**id)).count() >= topic.min_isr(old).max(1) {
+                if old.isr.iter().filter(|id| !sessions.has_unreachable_peers(**id)).count()
+                    >= topic.min_isr(old).max(1)
+                {
                     marks::reached!("controller: moved a leadership from an isolated broker");
-                    let isr = old.isr.iter().copied().filter(|id| !sessions.is_cut_off(*id)).collect();
+                    let isr = old.isr.iter().copied().filter(|id| !sessions.has_unreachable_peers(*id)).collect();
                     self.change_partition(old, PartitionImage { isr, ..old.clone() }, Election::AsNeeded);
                 }
             }

@@ -28,7 +28,7 @@ impl Plan {
         let wanted = PartitionImage {
             adding_replicas: target.into_iter().filter(is_new).collect(),
             directories: replicas.iter().filter_map(directory).collect(),
-            isr: if marks::planted!("controller: treat new replicas as in sync") {
+            isr: if marks::injected_bug!("controller: treat new replicas as in sync") {
                 replicas.clone()
             } else {
                 kept(&old.isr)

@@ -49,7 +49,7 @@ impl Plan {
             let partition_epoch = old.partition_epoch.saturating_add(1);
             self.push(Record::Partition(PartitionImage { leader_epoch, partition_epoch, ..old.clone() }));
         }
-        producer_ids::pass(self, region::first_producer_id(generation));
+        producer_ids::skip_past(self, region::first_producer_id(generation));
         self.set_region(GENERATION, Some(&generation.to_string()));
     }
 

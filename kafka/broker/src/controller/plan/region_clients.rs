@@ -3,7 +3,7 @@
 //! The last three are an exact copy, so that a revocation follows too. Local principals are exempt: replacing the credentials or ACLs
 //! of a region's nodes, its administrator or the link would lock them out.
 
-use super::{How, Plan, Rejection, Target};
+use super::{ConfigChange, ConfigResource, Plan, Rejection};
 use crate::config::Values;
 use crate::config::region::{LOCAL_PRINCIPALS, REPLICATE, REPLICATED_KINDS};
 use crate::config::resource::ResourceType;
@@ -154,7 +154,8 @@ impl Plan {
         for (group, values) in there.groups.iter().chain(cleared.iter().map(|group| (group, &none))) {
             if self.records.len() < CHANGES_PER_REQUEST_MAX
                 && self.image.group_configs(group).unwrap_or(&none) != values
-                && let Err(why) = self.alter_configs(&Target::Group(group.clone()), &How::Replace(values.clone()))
+                && let Err(why) =
+                    self.alter_configs(&ConfigResource::Group(group.clone()), &ConfigChange::Replace(values.clone()))
             {
                 problems.push(format!("the settings of group {:?} do not follow: {why}", printable(group)));
             }

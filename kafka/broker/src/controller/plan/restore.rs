@@ -1,6 +1,6 @@
 //! Plans the [steps](RestoreStep) of a restore from a backup. `kafka/tiering/BACKUP.md` describes the whole procedure.
 
-use super::configs::{self, How};
+use super::configs::{self, ConfigChange};
 use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
 use crate::config::{Values, remote, topic};
@@ -53,8 +53,8 @@ impl Plan {
 
     /// `cluster recover --finish` deletes a key that only the last step of a restore sets. Before that step the
     /// deletion would change nothing, but appear to succeed.
-    pub(super) fn check_recovery_can_finish(&self, how: &How) -> Result<(), Rejection> {
-        let is_finish = matches!(how, How::Steps(steps) if steps.iter().any(|step| step.key == recovery::KEY));
+    pub(super) fn check_recovery_can_finish(&self, how: &ConfigChange) -> Result<(), Rejection> {
+        let is_finish = matches!(how, ConfigChange::Steps(steps) if steps.iter().any(|step| step.key == recovery::KEY));
         if is_finish && self.image.is_restoring() && self.image.region_value(recovery::KEY).is_none() {
             return Err(policy_violation("the restore from a backup has not ended, and clients still wait for it"));
         }

@@ -195,7 +195,7 @@ impl Plan {
         }
         kafka.clients().records().for_each(|record| self.push(record));
         if kafka.next_producer_id() > 0 {
-            producer_ids::pass(self, kafka.next_producer_id() - 1);
+            producer_ids::skip_past(self, kafka.next_producer_id() - 1);
         }
     }
 }
@@ -233,7 +233,7 @@ impl Plan {
             _ => producer_id,
         };
         if let Some(used) = producer_id.filter(|_| !found.topics.is_empty() || !summary.taken.is_empty()) {
-            producer_ids::pass(self, used);
+            producer_ids::skip_past(self, used);
         }
         let repaired = self.repair_internal_topics();
         let not_in_force = kafka.and_then(|kafka| inherited::not_in_force(kafka, self.image.settings()));
@@ -325,7 +325,7 @@ pub fn listed<T: AsRef<str> + Ord>(names: &[T]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::controller::plan::{How, Target};
+    use crate::controller::plan::{ConfigChange, ConfigResource};
     use crate::testing::values;
 
     const ID: Uuid = Uuid([7; 16]);
@@ -442,9 +442,9 @@ mod tests {
         assert_eq!(plan.repair_internal_topics(), [OFFSETS]);
         assert!(plan.image().topic(OFFSETS).expect("there").settings.cleanup_policy.compact);
         assert!(plan.repair_internal_topics().is_empty(), "once");
-        let target = Target::Topic(OFFSETS.to_owned());
+        let target = ConfigResource::Topic(OFFSETS.to_owned());
         let mut alter = |pairs: &[(&str, &str)]| {
-            plan.alter_configs(&target, &How::Replace(values(pairs))).map_err(|rejection| rejection.message)
+            plan.alter_configs(&target, &ConfigChange::Replace(values(pairs))).map_err(|rejection| rejection.message)
         };
         let refused = alter(&[("retention.ms", "1000")]).expect_err("it would delete offsets");
         assert!(refused.contains("cleanup.policy must have compact"), "{refused}");

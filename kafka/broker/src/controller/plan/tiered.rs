@@ -4,7 +4,7 @@
 //! The rules for a topic, and their messages, are those of Kafka's `LogConfig`. Unlike in Kafka, the brokers'
 //! registrations decide whether the cluster has tiered storage, so a controller needs no setting for it.
 
-use super::{Plan, Rejection, Target};
+use super::{ConfigResource, Plan, Rejection};
 use crate::config::alter::{Operation, Step};
 use crate::config::remote::{self, EVER_TIERED, SAME_AS_TOTAL, URL};
 use crate::config::resource::ResourceType;
@@ -81,7 +81,7 @@ impl Plan {
     /// Checks new dynamic settings of one broker or of all, which tiered topics may inherit.
     pub(super) fn check_tiering_defaults(
         &self,
-        target: &Target,
+        target: &ConfigResource,
         before: &Values,
         after: &Values,
     ) -> Result<(), Rejection> {
@@ -90,7 +90,7 @@ impl Plan {
         }
         let none = Values::new();
         let layers = match target {
-            Target::AllBrokers => Layers { broker: &none, cluster: after, ..self.image.layers() },
+            ConfigResource::AllBrokers => Layers { broker: &none, cluster: after, ..self.image.layers() },
             _ => Layers { broker: after, ..self.image.layers() },
         };
         let defaults = TopicSettings::resolve(layers, &none, false);

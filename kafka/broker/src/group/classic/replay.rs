@@ -18,7 +18,7 @@ impl ClassicGroup {
         let mut classic = ClassicGroup::new(group, state_since_wall_ms);
         classic.protocol_type = (!value.protocol_type.is_empty()).then(|| value.protocol_type.as_ref().into());
         classic.generation =
-            if marks::planted!("broker: reset the group generation") { 0 } else { value.generation.max(0) };
+            if marks::injected_bug!("broker: reset the group generation") { 0 } else { value.generation.max(0) };
         classic.members = value.members.iter().map(|m| restored_member(m, &protocol)).collect_map();
         let static_members = |(id, m): (&MemberId, &Member)| Some((m.instance.clone()?, id.clone()));
         classic.static_members = classic.members.iter().filter_map(static_members).collect();

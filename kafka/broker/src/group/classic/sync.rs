@@ -225,7 +225,8 @@ impl ClassicGroup {
 
     /// The member whose assignment `id` gets. That is `id` itself, unless the simulator injects a bug.
     fn assignee<'a>(&'a self, id: &'a MemberId) -> &'a MemberId {
-        let first = self.members.keys().next().filter(|_| marks::planted!("broker: give two members one assignment"));
+        let first =
+            self.members.keys().next().filter(|_| marks::injected_bug!("broker: give two members one assignment"));
         first.unwrap_or(id)
     }
 

@@ -128,7 +128,7 @@ impl ConsumerGroup {
         // A partition is assigned only once its previous owner has acknowledged the revocation, or has been removed.
         let is_free = |topic, partition| {
             !self.owners.contains_key(&(topic, partition))
-                || marks::planted!("broker: assign a partition that another member holds")
+                || marks::injected_bug!("broker: assign a partition that another member holds")
         };
         let next = reconcile::next_assignment(member, self.assignment_epoch, &target, owned, is_free);
 

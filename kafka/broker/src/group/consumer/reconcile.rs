@@ -116,7 +116,7 @@ fn compute_next_assignment(
 
 /// Whether the member may still own any of these partitions. It does unless it reports otherwise.
 fn still_owns(owned: Option<&PartitionSet>, revoking: &PartitionSet) -> bool {
-    if marks::planted!("broker: treat a partition as revoked before its owner confirms") {
+    if marks::injected_bug!("broker: treat a partition as revoked before its owner confirms") {
         return false;
     }
     owned.is_none_or(|owned| partitions::iter(owned).any(|(topic, p)| partitions::contains(revoking, topic, p)))

@@ -33,7 +33,7 @@ impl Replay for ConsumerGroup {
                 Some(value) => _ = self.targets.insert(id, Arc::new(records::decode_target(&value))),
                 None => _ = self.targets.remove(&id),
             },
-            CURRENT if marks::planted!("broker: forget assignments at startup") => {}
+            CURRENT if marks::injected_bug!("broker: forget assignments at startup") => {}
             CURRENT => match versioned(value, ConsumerGroupCurrentMemberAssignmentValue::decode)? {
                 Some(value) => self.replay_current(&id, &value),
                 None => self.set_assignment(&id, PartitionSet::new(), PartitionSet::new()),

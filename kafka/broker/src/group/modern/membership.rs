@@ -125,7 +125,7 @@ pub(crate) fn check_epoch(
     owns_only_assigned: impl FnOnce() -> bool,
 ) -> Result<(), GroupError> {
     let missed_response = received == previous && received < current && owns_only_assigned();
-    if received == current || missed_response || marks::planted!("broker: accept a stale member epoch") {
+    if received == current || missed_response || marks::injected_bug!("broker: accept a stale member epoch") {
         return Ok(());
     }
 
@@ -156,7 +156,7 @@ pub(crate) fn check_commit_epoch(
     };
     if received == current
         || (received < current && request.topics.iter().all(has_owned))
-        || marks::planted!("broker: accept a commit of a former owner")
+        || marks::injected_bug!("broker: accept a commit of a former owner")
     {
         return Ok(());
     }

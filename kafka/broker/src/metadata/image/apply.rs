@@ -85,7 +85,7 @@ impl MetadataImage {
             Partition(partition) => self.put_partition(partition.clone())?,
             PartitionChange(change) => self.change_partition(change)?,
             ClearElr(clear) => self.clear_eligible(&clear.topic_name),
-            RemoveTopic(_) if marks::planted!("broker: forget a deletion") => {}
+            RemoveTopic(_) if marks::injected_bug!("broker: forget a deletion") => {}
             RemoveTopic(gone) => self.remove_topic(gone.topic_id)?,
             Config(config) => self.configure(config)?,
             ProducerIds(ids) if ids.next_producer_id < self.next_producer_id => {
@@ -154,7 +154,7 @@ impl MetadataImage {
         let name = Arc::make_mut(&mut self.ids).remove(&id).ok_or(ApplyError::NoSuchTopic(id))?;
         Arc::make_mut(&mut self.topics).remove(&name);
         self.history.forget_topic(id);
-        if !id.is_zero() && !marks::planted!("broker: forget which topics were deleted") {
+        if !id.is_zero() && !marks::injected_bug!("broker: forget which topics were deleted") {
             Arc::make_mut(&mut self.deleted).insert(id);
         }
         Ok(())

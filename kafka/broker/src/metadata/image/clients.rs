@@ -74,7 +74,7 @@ impl Clients {
                 };
                 Arc::make_mut(&mut self.acls).insert(rule.id, acl);
             }
-            MetadataRecord::RemoveAccessControlEntry(_) if marks::planted!("access: keep a deleted ACL") => {}
+            MetadataRecord::RemoveAccessControlEntry(_) if marks::injected_bug!("access: keep a deleted ACL") => {}
             MetadataRecord::RemoveAccessControlEntry(rule) => {
                 marks::reached!("access: an ACL was deleted");
                 Arc::make_mut(&mut self.acls).remove(rule.id);

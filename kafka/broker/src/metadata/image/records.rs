@@ -24,7 +24,7 @@ impl MetadataImage {
             records.extend(topic.partitions.iter().cloned().map(MetadataRecord::from));
         }
         for kind in ResourceType::ALL {
-            if kind == ResourceType::Topic && marks::planted!("broker: leave configurations out of snapshots") {
+            if kind == ResourceType::Topic && marks::injected_bug!("broker: leave configurations out of snapshots") {
                 continue;
             }
             for name in self.configured(kind) {

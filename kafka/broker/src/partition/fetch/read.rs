@@ -122,7 +122,7 @@ pub(in crate::partition) fn diverging_epoch<S: Storage>(
         return None;
     }
     let (epoch, mut end) = partition.end_offset_for_epoch(store, params.last_fetched_epoch);
-    if marks::planted!("leader: end every epoch at the log end") {
+    if marks::injected_bug!("leader: end every epoch at the log end") {
         end = partition.offsets.log_end().0;
     }
     (epoch < params.last_fetched_epoch || end < params.offset).then_some((epoch, end))
@@ -167,7 +167,7 @@ fn result_without_records<S: Storage>(
     let (offsets, is_follower) = (&partition.offsets, params.is_from_follower());
     let Offset(high_watermark) = offsets.high_watermark();
     let data_loss_epoch = partition.repair.data_loss_epoch().filter(|_| is_follower);
-    let publishes_early = marks::planted!("broker: publish the high watermark early");
+    let publishes_early = marks::injected_bug!("broker: publish the high watermark early");
     let published = if publishes_early { offsets.log_end().0 } else { high_watermark };
     FetchResult {
         code: ErrorCode::None,
@@ -189,7 +189,7 @@ fn result_without_records<S: Storage>(
 
 /// A follower reads up to the log end offset, and a consumer up to the high watermark or the last stable offset.
 fn read_limit<C>(partition: &Partition<C>, params: &FetchParams) -> Offset {
-    if params.is_from_follower() || marks::planted!("leader: serve uncommitted records") {
+    if params.is_from_follower() || marks::injected_bug!("leader: serve uncommitted records") {
         partition.offsets.log_end()
     } else {
         partition.readable_end(params.read_committed)

@@ -21,7 +21,7 @@ impl<S: Storage> Partitions<S> {
     pub(crate) fn apply_topic_config(&mut self, image: &MetadataImage, key: PartitionKey, topic: &TopicImage) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         partition.rules = AppendRules::of(&topic.settings);
-        if !marks::planted!("broker: ignore log config changes") {
+        if !marks::injected_bug!("broker: ignore log config changes") {
             self.store.set_config(partition.log, &log_config(image, topic));
         }
         self.report(key, Change::Reconfigured { image, topic });

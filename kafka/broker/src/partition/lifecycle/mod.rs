@@ -85,7 +85,7 @@ impl<S: Storage> Partitions<S> {
         // Without peers or a backup, lost segments cannot be restored.
         if self.store.missing_start(log).is_some()
             && (!(self.has_peers || partition.is_backed_up())
-                || marks::planted!("follower: ignore missing oldest segments"))
+                || marks::injected_bug!("follower: ignore missing oldest segments"))
         {
             self.store.set_missing_start(log, None);
         }

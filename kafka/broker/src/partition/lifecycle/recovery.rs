@@ -88,7 +88,7 @@ impl RecoveredState {
         let data_loss_epoch = self.checkpoint.take_data_loss_epoch(key);
         let is_partial_copy = self.checkpoint.take_partial_copy(key);
         let (mut high_watermark, was_suspect) = self.checkpoint.take(key);
-        if marks::planted!("follower: treat its whole log as committed at startup") {
+        if marks::injected_bug!("follower: treat its whole log as committed at startup") {
             high_watermark = Offset::MAX;
         }
         Checkpointed { high_watermark, is_suspect: was_suspect || self.has_crashed, is_partial_copy, data_loss_epoch }
@@ -108,7 +108,7 @@ impl<S: Storage> Partitions<S> {
 
     /// The last shutdown was not clean, so any log may have lost its tail.
     pub(crate) fn mark_all_logs_suspect(&mut self) {
-        self.recovered.has_crashed = !marks::planted!("follower: trust a log after a crash");
+        self.recovered.has_crashed = !marks::injected_bug!("follower: trust a log after a crash");
     }
 
     /// Recovery has truncated this partition's log, or missed its newest segment.
@@ -178,11 +178,11 @@ pub fn recover_producers(
     };
     // Trim before the batches are applied: they are still in the log, so their aborted transactions must be kept.
     producers.transactions.trim(0, first_dirty);
-    if marks::planted!("partition: forget the aborted transactions at startup") {
+    if marks::injected_bug!("partition: forget the aborted transactions at startup") {
         producers.transactions.aborted.clear();
     }
 
-    if !(marks::planted!("broker: forget the batches after a snapshot") && from > 0) {
+    if !(marks::injected_bug!("broker: forget the batches after a snapshot") && from > 0) {
         for batch in found.batches.iter().filter(|batch| batch.header.base_offset >= from) {
             producers.apply_batch(batch, now_ms);
         }
@@ -191,5 +191,5 @@ pub fn recover_producers(
     if found.snapshot.is_none() {
         producers.record_catch_up_end(producers.last_offsets().max().map_or(0, |last| last + 1));
     }
-    Ok(if marks::planted!("broker: forget producer state at startup") { Producers::default() } else { producers })
+    Ok(if marks::injected_bug!("broker: forget producer state at startup") { Producers::default() } else { producers })
 }

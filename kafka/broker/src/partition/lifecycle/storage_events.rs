@@ -68,7 +68,7 @@ impl<S: Storage> Partitions<S> {
 
         let last_batches = partition.producers.last_offsets().collect();
         let mut aborted = partition.producers.transactions.aborted_for_compaction();
-        if marks::planted!("partition: let compaction count aborted records") {
+        if marks::injected_bug!("partition: let compaction count aborted records") {
             aborted.clear();
         }
         let leaders_limit = peers.backup_limit.filter(|_| !partition.status.is_leader());

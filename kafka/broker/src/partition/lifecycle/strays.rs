@@ -27,7 +27,7 @@ impl<S: Storage> Partitions<S> {
 
     fn handle_stray_log(&mut self, image: &MetadataImage, key: PartitionKey, name: &str) {
         let PartitionKey { topic: id, index } = key;
-        let was_deleted = image.was_deleted(id) && !marks::planted!("broker: leave the logs of deleted topics");
+        let was_deleted = image.was_deleted(id) && !marks::injected_bug!("broker: leave the logs of deleted topics");
         let same_name = image.topic(name).filter(|topic| topic.partition(index).is_some());
         // A single-node cluster keeps a log of an unknown topic, such as one that Kafka wrote, and creates the topic
         // for it.

@@ -215,7 +215,7 @@ impl<C> Partition<C> {
     /// The checks that precede validation: the partition is writable, led by this replica, and has disk space.
     #[inline(always)]
     fn check_produce(&mut self, records: &[u8], acks: Acks, now: Now) -> Result<(), ProduceError> {
-        if self.region.is_read_only() && !marks::planted!("region: accept produces as a follower") {
+        if self.region.is_read_only() && !marks::injected_bug!("region: accept produces as a follower") {
             let message = "this region follows another, and is read-only: write to that one, or see `ringlog region`";
             return Err(ProduceError::new(ErrorCode::PolicyViolation, message.to_owned()));
         }

@@ -25,7 +25,7 @@ impl AppendQueues {
     ) {
         debug_assert!(result.base_offset <= end.0, "{}: {result:?} begins above its end {end}", partition.name);
         match acks {
-            _ if marks::planted!("broker: acknowledge before durability") => {
+            _ if marks::injected_bug!("broker: acknowledge before durability") => {
                 self.acknowledged.push_back((reply_to, result));
             }
             Acks::Leader if end > partition.offsets.durable() => {
@@ -91,7 +91,7 @@ impl<S: Storage> Partitions<S> {
             self.needs_replica_check = true;
             self.changed_followers.insert(key);
         } else if partition.metadata.is_replicated()
-            && !marks::planted!("leader: keep leading after storage dropped records")
+            && !marks::injected_bug!("leader: keep leading after storage dropped records")
         {
             // Followers fetch records before they are durable on the leader, so they may have the dropped ones. New
             // records at those offsets in the same leader epoch would make the logs diverge.

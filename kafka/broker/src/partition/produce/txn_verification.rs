@@ -125,7 +125,7 @@ impl<S: Storage> Partitions<S> {
         };
         let mut failed = Vec::new();
         match result {
-            Ok(()) if is_stale && !marks::planted!("partition: trust a verification after a marker") => {
+            Ok(()) if is_stale && !marks::injected_bug!("partition: trust a verification after a marker") => {
                 marks::reached!("partition: a marker overtook a coordinator's response");
             }
             Ok(()) => {

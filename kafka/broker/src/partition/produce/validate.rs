@@ -204,7 +204,7 @@ fn bytes_to_append<'a>(
         set_log_append_time(bytes.to_mut(), now_ms);
     } else if batch.max_timestamp() != max_timestamp
         && matches!(bytes, Cow::Borrowed(_))
-        && !marks::planted!("broker: trust a producer's largest timestamp")
+        && !marks::injected_bug!("broker: trust a producer's largest timestamp")
     {
         set_max_timestamp(bytes.to_mut(), max_timestamp);
     }

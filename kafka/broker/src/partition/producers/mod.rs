@@ -242,7 +242,7 @@ impl Producers {
         if known.batches.is_empty() {
             return self.check_dropped(batch).map(|()| None);
         }
-        if marks::planted!("broker: append a duplicate batch") {
+        if marks::injected_bug!("broker: append a duplicate batch") {
             return Ok(None);
         }
         if let Some(same) = known.batches.iter().find(|old| old.first == batch.first && old.last == batch.last) {

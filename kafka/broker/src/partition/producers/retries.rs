@@ -34,7 +34,7 @@ impl Producers {
     /// An unknown producer may start at any sequence, so the retry of that first batch would be out of order forever. A client that does
     /// not pipeline is unaffected if it retries the batch, reuses its sequence (KafkaJS) or bumps its epoch (sarama).
     pub(crate) fn overtakes_first_batch(&self, batch: &BatchSequence) -> bool {
-        if marks::planted!("partition: expect sequence 0 from unknown producers")
+        if marks::injected_bug!("partition: expect sequence 0 from unknown producers")
             && !self.has_batches(batch.producer_id)
         {
             return batch.first > 0;

@@ -154,7 +154,7 @@ impl Transactions {
         }
         while let Some(Ended { producer_id, txn, .. }) = self.ended.pop_back_if(|ended| ended.last >= end) {
             self.ended_first_offsets.remove(&txn.first);
-            if txn.first < end && !marks::planted!("partition: do not reopen a truncated transaction") {
+            if txn.first < end && !marks::injected_bug!("partition: do not reopen a truncated transaction") {
                 self.add(producer_id, txn.epoch, txn.first);
             }
         }

@@ -155,7 +155,7 @@ impl<C> Partition<C> {
         let end = self.final_end(region, now_ms);
         if !self.metadata.has_followed_region()
             || self.region.is_read_only()
-            || marks::planted!("region: compact what a failover may revoke")
+            || marks::injected_bug!("region: compact what a failover may revoke")
         {
             return end;
         }
@@ -190,7 +190,7 @@ impl<C> Partition<C> {
         let (baselines, mut end) = (&region.baselines, self.last_stable_offset());
         if baselines.round.is_some()
             && (INTERNAL_TOPICS.contains(&&*self.name) || self.producers.has_transactions())
-            && !marks::planted!("region: compact what the follower lacks")
+            && !marks::injected_bug!("region: compact what the follower lacks")
         {
             end = self.region.removal_limit.advance(end, baselines, now_ms);
         }
@@ -199,7 +199,7 @@ impl<C> Partition<C> {
             && self.region.is_read_only()
             && baselines.stored.is_some()
             && (is_shadow_name(&self.name) || self.producers.has_transactions())
-            && !marks::planted!("region: compact what a failover may revoke")
+            && !marks::injected_bug!("region: compact what a failover may revoke")
         {
             self.region.removal_limit.advance(end, baselines, now_ms)
         } else {

@@ -94,7 +94,7 @@ impl<C> Partition<C> {
         let offset = offset.clamp(self.offsets.log_start(), self.offsets.log_end());
         let is_new = observer.divergent_tail.replace(offset) != Some(offset);
         observer.matches_source = false;
-        if observer.may_truncate || marks::planted!("region: truncate a tail without consent") {
+        if observer.may_truncate || marks::injected_bug!("region: truncate a tail without consent") {
             marks::reached!("region: a tail was truncated");
             return DivergentTail::Truncate;
         }

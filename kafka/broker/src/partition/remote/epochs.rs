@@ -44,7 +44,7 @@ impl<C> Partition<C> {
         let remote = self.tiered().filter(|remote| {
             self.offsets.log_start() < local_start
                 && remote.file.verified_end >= local_start
-                && !marks::planted!("tiering: forget the epochs below the local start")
+                && !marks::injected_bug!("tiering: forget the epochs below the local start")
         });
         let epochs = remote.and_then(|remote| remote.summary()).map_or(&[][..], |summary| &summary.epochs[..]);
         &epochs[..epochs.partition_point(|entry| entry.start < local_start.0)]

@@ -34,7 +34,7 @@ impl<S: Storage> Tiering<'_, S> {
         let mut file = file.unwrap_or_default();
         file.resolve_restart(partition.offsets.local_start(), partition.offsets.log_end());
         file.verified_end = file.verified_end.min(partition.offsets.durable());
-        let forgets = marks::planted!("tiering: take the local start for the log start after a restart");
+        let forgets = marks::injected_bug!("tiering: take the local start for the log start after a restart");
         let log_start = if forgets { partition.offsets.local_start() } else { file.log_start };
 
         let (id, is_metadata_stale) = (name_in_bucket(image, key, topic), image.version() < file.enabled_at);

@@ -301,7 +301,7 @@ fn restart_point(
         return Err(UnusablePoint::NewerEpoch);
     }
 
-    let has_producers = !producers.is_empty() && !marks::planted!("tiering: restart a log without its producers");
+    let has_producers = !producers.is_empty() && !marks::injected_bug!("tiering: restart a log without its producers");
     let snapshot = if has_producers { producers } else { snapshot::encode(&Producers::default()) };
     snapshot::decode(&snapshot)?;
     let log_start = log_start.max(Offset(summary.offsets.start)).min(offset);

@@ -113,7 +113,7 @@ impl RepairState {
     /// Whether there is a repair, and it may still succeed.
     pub(super) fn may_succeed(&self) -> bool {
         self.status().is_some_and(|status| !matches!(status, Status::Failed | Status::Lost))
-            && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
+            && !marks::injected_bug!("follower: copy a damaged replica again instead of repairing it")
     }
 
     /// Whether the repair fails for a cause on this broker, so that another replica can probably serve the records.

@@ -49,7 +49,7 @@ impl<S: Storage> Repairs<'_, S> {
             repair.update_peers((state.partition_epoch, broker_epochs));
 
             if running < REPAIRS_AT_ONCE
-                && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
+                && !marks::injected_bug!("follower: copy a damaged replica again instead of repairing it")
                 && repair.due_ms().is_some_and(|ms| timer.is_due(ms))
             {
                 if repair.is_search_due() {

@@ -123,7 +123,7 @@ impl<C> Partition<C> {
             // A batch of that epoch is appended only to a salvaged log, so any difference comes from a lost checkpoint.
             *own = newest;
         } else if leader_loss_epoch != *own {
-            return marks::planted!("follower: keep batches that its leader has given up");
+            return marks::injected_bug!("follower: keep batches that its leader has given up");
         }
         true
     }

@@ -46,7 +46,7 @@ impl<S: Storage> Repairs<'_, S> {
         // Kafka and older releases do not repair themselves, so there would be no point in a check.
         if others_in_sync >= 2
             || !image.sends_reports(state.leader)
-            || marks::planted!("follower: copy a damaged replica again instead of repairing it")
+            || marks::injected_bug!("follower: copy a damaged replica again instead of repairing it")
         {
             return true;
         }

@@ -133,7 +133,7 @@ impl<C> Partition<C> {
     pub(super) fn last_stable_offset(&self) -> Offset {
         let high_watermark = self.offsets.high_watermark();
         let unstable = self.producers.transactions.first_unstable();
-        let unstable = unstable.filter(|_| !marks::planted!("partition: treat the high watermark as stable"));
+        let unstable = unstable.filter(|_| !marks::injected_bug!("partition: treat the high watermark as stable"));
         unstable.map_or(high_watermark, |first| Offset(first).max(self.offsets.log_start()).min(high_watermark))
     }
 
@@ -170,7 +170,7 @@ impl<C> Partition<C> {
     pub(super) fn update_replication_hold(&self, store: &mut impl Storage) {
         let applies_retention = self.status.is_leader()
             || (self.tiered().is_some() && !self.may_have_missed_unclean_election())
-            || marks::planted!("follower: apply retention by itself");
+            || marks::injected_bug!("follower: apply retention by itself");
         let from = if applies_retention { self.offsets.high_watermark() } else { self.offsets.log_start() };
         store.set_replication_hold(self.log, from.0);
     }

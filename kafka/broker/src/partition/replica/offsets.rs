@@ -167,7 +167,7 @@ impl ReplicaOffsets {
     /// Storage has deleted the segments below `local_start`. Unless the log is tiered, their records are gone.
     pub(crate) fn advance_local_start(&mut self, local_start: Offset) {
         self.local_start = self.local_start.max(local_start);
-        if !self.is_tiered || marks::planted!("tiering: report a local deletion as the log start") {
+        if !self.is_tiered || marks::injected_bug!("tiering: report a local deletion as the log start") {
             self.log_start = self.local_start;
         }
         self.check_order();

@@ -59,7 +59,7 @@ impl<S: Storage> Partitions<S> {
         let is_needed_in_isr = || {
             partition.metadata.supports_replica_reports()
                 && !isr_can_spare(state, self.settings.node_id)
-                && !marks::planted!("follower: copy a damaged replica again instead of repairing it")
+                && !marks::injected_bug!("follower: copy a damaged replica again instead of repairing it")
         };
         match partition.status.health() {
             Health::Damaged | Health::Unwritable if partition.repair.may_succeed() => false,

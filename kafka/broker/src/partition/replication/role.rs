@@ -48,7 +48,7 @@ impl<S: Storage> Partitions<S> {
         let mut under_min_isr = Vec::new();
         if state.leader == me {
             if is_new_epoch || !partition.status.is_leader() {
-                let forgets = marks::planted!("leader: forget where its epoch began");
+                let forgets = marks::injected_bug!("leader: forget where its epoch began");
                 partition.status.become_leader(if forgets { Offset(0) } else { partition.offsets.log_end() });
             }
             under_min_isr = partition.update_isr(state, topic.min_isr_to_commit(state), self.now_ms);
@@ -71,7 +71,7 @@ impl<S: Storage> Partitions<S> {
             }
             // The ISR may have shrunk.
             self.maybe_advance_high_watermark(key);
-        } else if is_new_epoch && !marks::planted!("leader: keep producers waiting as a follower") {
+        } else if is_new_epoch && !marks::injected_bug!("leader: keep producers waiting as a follower") {
             self.fail_delayed_operations(key, ErrorCode::NotLeaderOrFollower);
         }
     }

@@ -130,7 +130,7 @@ impl<'a> CutFinder<'a> {
     /// Chooses the cut.
     pub fn finish(mut self) -> BackupCut {
         let mut cut = choose(&mut self.evidence);
-        if marks::planted!("tiering: restore without revocations") {
+        if marks::injected_bug!("tiering: restore without revocations") {
             cut.revocations.clear();
         }
         let mut result =

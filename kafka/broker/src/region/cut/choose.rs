@@ -86,7 +86,7 @@ fn incomplete<'a>(evidence: &'a Evidence, decided: &BTreeSet<Txn>) -> Revoked<'a
                 || evidence.logs.get(key).is_some_and(|log| has_deleted(log, decision.txn))
         };
         if !decision.partitions.as_ref().is_some_and(|all| all.iter().all(has_marker))
-            && !marks::planted!("region: keep a transaction that lacks a marker")
+            && !marks::injected_bug!("region: keep a transaction that lacks a marker")
         {
             revoked.insert(decision.txn);
         }
@@ -120,7 +120,7 @@ fn revoke_dependents(evidence: &Evidence, revoked: &mut Revoked<'_>) -> bool {
     for ((_, key), commits) in &evidence.cursors {
         let has_input = |offset| {
             intact_ends.get(key).is_some_and(|end| offset <= *end)
-                || marks::planted!("region: keep output of revoked input")
+                || marks::injected_bug!("region: keep output of revoked input")
         };
         let rest = commits.recent.values().skip_while(|(txn, committed)| {
             evidence.settled.covers(*txn) || (!revoked.contains(*txn) && has_input(committed.offset))

@@ -8,7 +8,7 @@ use crate::metadata::region::generation_of;
 use crate::metadata::shadow::SHADOW_OFFSETS;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC};
 use crate::txn::record;
-use crate::txn::state::{EPOCH_BUMP_SINCE, State, TxnId};
+use crate::txn::state::{State, TRANSACTION_VERSION_2, TxnId};
 use protocol::batch::{BatchView, Limits, Marker};
 use protocol::region::revoked_from;
 use std::collections::{BTreeMap, HashMap};
@@ -212,7 +212,7 @@ impl Evidence {
         for found in batch.records(&Limits::default())?.iter() {
             let found = found?;
             let Some((id, Some(state))) = record::decode(found.key.unwrap_or_default(), found.value)? else { continue };
-            let has_own_epoch = state.version >= EPOCH_BUMP_SINCE && state.state == State::PrepareCommit;
+            let has_own_epoch = state.version >= TRANSACTION_VERSION_2 && state.state == State::PrepareCommit;
             let decided_ms = if has_own_epoch { Txn::ANY_TIME } else { state.updated_ms };
             let txn = Txn { producer_id: state.producer_id, epoch: state.epoch, decided_ms };
 

@@ -279,7 +279,7 @@ impl Region {
             if CoordinatorType::Groups.partition_for(cx.image, &group).is_none() {
                 self.create_offsets_topic(cx);
             }
-            if !marks::planted!("region: leave group offsets behind the cut") {
+            if !marks::injected_bug!("region: leave group offsets behind the cut") {
                 self.call_for_cut(
                     cx,
                     cx.group_coordinator(&group),

@@ -5,7 +5,7 @@ use super::controller_request::{Planning, invalid};
 use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
 use crate::controller::bucket_steps::BucketStep;
-use crate::controller::plan::{How, Plan, Rejection, Target};
+use crate::controller::plan::{ConfigChange, ConfigResource, Plan, Rejection};
 use crate::controller::restore_steps::{RestorePurpose, RestoreStep};
 use crate::loggers::{LoggerError, Loggers};
 use crate::metadata::{backup, region, remote_deletion};
@@ -94,8 +94,8 @@ pub(crate) fn plan(planning: &mut Planning<'_>, resources: &[Resource<'_>], mode
                 return Err(ErrorCode::ClusterAuthorizationFailed.into());
             }
             return match parse_changes(resource, mode)? {
-                How::Steps(steps) => plan.complete_remote_deletions(&steps),
-                How::Replace(_) => Err(invalid(format!("Node id must not be negative, but it is: {name}"))),
+                ConfigChange::Steps(steps) => plan.complete_remote_deletions(&steps),
+                ConfigChange::Replace(_) => Err(invalid(format!("Node id must not be negative, but it is: {name}"))),
             };
         }
         // An operator requests a restore point through this resource, and so does a node that stops.
@@ -105,7 +105,7 @@ pub(crate) fn plan(planning: &mut Planning<'_>, resources: &[Resource<'_>], mode
                 let message = "Requesting a restore point needs the ALTER permission on the cluster.";
                 return Err(Rejection::new(ErrorCode::ClusterAuthorizationFailed, message));
             }
-            let How::Steps(steps) = parse_changes(resource, mode)? else {
+            let ConfigChange::Steps(steps) = parse_changes(resource, mode)? else {
                 unreachable!("incremental changes are steps")
             };
             return plan.request_restore_point(&steps);
@@ -137,7 +137,7 @@ fn alters_region(resource: &Resource<'_>) -> bool {
 
 /// Applies all logger level changes of a resource, or none.
 fn alter_loggers(settings: &BrokerSettings, loggers: &Loggers, resource: &Resource<'_>) -> Result<Loggers, Rejection> {
-    let How::Steps(steps) = parse_changes(resource, Mode::Incremental)? else {
+    let ConfigChange::Steps(steps) = parse_changes(resource, Mode::Incremental)? else {
         unreachable!("incremental changes are steps")
     };
     let unexpected = |own, got| format!("Unexpected node id. Expected {own}, but received {got}");
@@ -168,7 +168,7 @@ fn alter(plan: &mut Plan, resource: &Resource<'_>, mode: Mode) -> Result<(), Rej
 }
 
 /// Validates the form of a resource's changes, and returns them.
-fn parse_changes(resource: &Resource<'_>, mode: Mode) -> Result<How, Rejection> {
+fn parse_changes(resource: &Resource<'_>, mode: Mode) -> Result<ConfigChange, Rejection> {
     let mut steps = Vec::with_capacity(resource.configs.len());
     let mut nulls = Vec::new();
     for config in &resource.configs {
@@ -195,26 +195,26 @@ fn parse_changes(resource: &Resource<'_>, mode: Mode) -> Result<How, Rejection> 
     }
 
     Ok(match mode {
-        Mode::Incremental => How::Steps(steps),
-        Mode::Replace => How::Replace(steps.into_iter().map(|step| (step.key, step.value)).collect_map()),
+        Mode::Incremental => ConfigChange::Steps(steps),
+        Mode::Replace => ConfigChange::Replace(steps.into_iter().map(|step| (step.key, step.value)).collect_map()),
     })
 }
 
-fn target(plan: &Plan, resource: &Resource<'_>) -> Result<Target, Rejection> {
+fn target(plan: &Plan, resource: &Resource<'_>) -> Result<ConfigResource, Rejection> {
     let (settings, kind, name) = (plan.image().settings(), resource.resource_type, &*resource.resource_name);
     match ResourceType::of(kind) {
-        Some(ResourceType::Topic) => Ok(Target::Topic(name.to_owned())),
-        Some(ResourceType::Broker) if name.is_empty() => Ok(Target::AllBrokers),
+        Some(ResourceType::Topic) => Ok(ConfigResource::Topic(name.to_owned())),
+        Some(ResourceType::Broker) if name.is_empty() => Ok(ConfigResource::AllBrokers),
         Some(ResourceType::Broker) if plan.image().has_peers() => {
             let wrong = |_| invalid(format!("Node id must be an integer, but it is: {name}"));
-            name.parse().map(Target::Broker).map_err(wrong)
+            name.parse().map(ConfigResource::Broker).map_err(wrong)
         }
         Some(ResourceType::Broker) => {
             let unexpected = |own, got| format!("Unexpected broker id, expected {own}, but received {got}");
-            check_own_node_id(settings, "Node", name, unexpected).map(|()| Target::Broker(settings.node_id))
+            check_own_node_id(settings, "Node", name, unexpected).map(|()| ConfigResource::Broker(settings.node_id))
         }
-        Some(ResourceType::Group) => Ok(Target::Group(name.to_owned())),
-        Some(ResourceType::ClientMetrics) => Ok(Target::ClientMetrics(name.to_owned())),
+        Some(ResourceType::Group) => Ok(ConfigResource::Group(name.to_owned())),
+        Some(ResourceType::ClientMetrics) => Ok(ConfigResource::ClientMetrics(name.to_owned())),
         Some(ResourceType::BrokerLogger) | None => Err(invalid(format!("Unknown resource type {kind}"))),
     }
 }

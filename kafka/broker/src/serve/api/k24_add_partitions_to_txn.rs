@@ -11,7 +11,7 @@ use crate::group::offsets::TopicPartition;
 use crate::request::{Disconnect, Request};
 use crate::txn::operation::{TxnOperation, TxnOutcome, TxnRequest, TxnResult};
 pub(crate) use crate::txn::remote::INTER_BROKER_SINCE;
-use crate::txn::state::EPOCH_BUMP_SINCE;
+use crate::txn::state::TRANSACTION_VERSION_2;
 use crate::{Broker, Storage};
 use protocol::ErrorCode;
 use protocol::messages::add_partitions_to_txn::{
@@ -37,7 +37,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             let requested = if it.verify_only {
                 TxnRequest::Verify { producer, partitions }
             } else {
-                TxnRequest::Add { producer, partitions, version: EPOCH_BUMP_SINCE }
+                TxnRequest::Add { producer, partitions, version: TRANSACTION_VERSION_2 }
             };
             TxnOperation::Request(Arc::from(&*it.transactional_id), requested)
         });

@@ -10,7 +10,7 @@
 use super::k24_add_partitions_to_txn::{FENCED_SINCE, downgrade_fenced};
 use crate::request::{Disconnect, Request};
 use crate::txn::operation::{TxnOperation, TxnOutcome, TxnRequest, TxnResult};
-use crate::txn::state::EPOCH_BUMP_SINCE;
+use crate::txn::state::TRANSACTION_VERSION_2;
 use crate::{Broker, Storage};
 use protocol::messages::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;
@@ -21,9 +21,8 @@ const TRANSACTION_V2_SINCE: i16 = 5;
 /// Passes the request to the transaction coordinator.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(EndTxnRequest::decode)?;
-    // Map the API version to a `transaction.version`. `EPOCH_BUMP_SINCE` is transaction version 2, and 0 stands for the
-    // original protocol.
-    let version = if request.header.version >= TRANSACTION_V2_SINCE { EPOCH_BUMP_SINCE } else { 0 };
+    // Map the API version to a `transaction.version`. 0 stands for the original protocol.
+    let version = if request.header.version >= TRANSACTION_V2_SINCE { TRANSACTION_VERSION_2 } else { 0 };
     let end = TxnRequest::End { producer: (body.producer_id, body.producer_epoch), is_commit: body.committed, version };
     broker.submit_txn_operations(request, [TxnOperation::Request(Arc::from(&*body.transactional_id), end)]);
     Ok(())

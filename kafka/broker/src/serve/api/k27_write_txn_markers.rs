@@ -16,7 +16,7 @@ use crate::partition::request::{PartitionRequest, PartitionResponse, TxnMarkerPa
 use crate::request::{Disconnect, Request};
 use crate::serve::pending_requests::{PendingRequest, RequestKind, SplitRequest};
 use crate::txn::limits::WRITE_WAIT_MS;
-use crate::txn::state::EPOCH_BUMP_SINCE;
+use crate::txn::state::TRANSACTION_VERSION_2;
 use crate::{Broker, Storage};
 use protocol::batch::Marker;
 use protocol::decision_times;
@@ -38,7 +38,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             producer_id: marker.producer_id,
             epoch: marker.producer_epoch,
             marker: Marker { is_commit: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch },
-            bumps_epoch: i16::from(marker.transaction_version) >= EPOCH_BUMP_SINCE,
+            bumps_epoch: i16::from(marker.transaction_version) >= TRANSACTION_VERSION_2,
             may_be_stale: true,
         };
         parts.add_topic(Arc::from(&*requested.name), Uuid::ZERO);

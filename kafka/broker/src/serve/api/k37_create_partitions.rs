@@ -29,7 +29,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         let grown = unique
             .and_then(|()| planning.access.topic_name(&topic.name).map_err(Rejection::from))
             .and_then(|()| mutations.check())
-            .and_then(|()| plan.grow_topic(&topic.name, topic.count, manual_assignments(topic)))
+            .and_then(|()| plan.create_partitions(&topic.name, topic.count, manual_assignments(topic)))
             .inspect(|()| mutations.count((topic.count.unsigned_abs() as usize).saturating_sub(current)));
         let (error_code, error_message) = error_of(grown);
         results.push(CreatePartitionsTopicResult { name: topic.name.to_string().into(), error_code, error_message });

@@ -73,7 +73,7 @@ impl<S: Storage> Tiering<'_, S> {
     /// The records below this offset are deleted already, or need not wait for the backup.
     fn deletable_end(&self, key: PartitionKey) -> Offset {
         let Some(partition) = self.replicas.table.get(&key) else { return Offset::MAX };
-        let is_held = partition.is_backed_up() && !marks::planted!("tiering: DeleteRecords overtakes the backup");
+        let is_held = partition.is_backed_up() && !marks::injected_bug!("tiering: DeleteRecords overtakes the backup");
         let hold = self.backup_hold(key).filter(|_| is_held);
         hold.map_or(Offset::MAX, |hold| Offset(hold).max(partition.offsets.log_start()))
     }

@@ -284,7 +284,7 @@ impl<S: Storage> Tiering<'_, S> {
     }
 
     fn window_start_ms(&self) -> Option<i64> {
-        self.bucket.window_start_ms.filter(|_| !marks::planted!("tiering: the backup follows a loss"))
+        self.bucket.window_start_ms.filter(|_| !marks::injected_bug!("tiering: the backup follows a loss"))
     }
 
     pub(super) fn backup_hold(&self, key: PartitionKey) -> Option<i64> {

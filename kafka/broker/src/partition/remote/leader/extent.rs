@@ -111,7 +111,7 @@ impl ExtentBuilder {
         assert!(self.next_read().is_none(), "the extent is incomplete");
         let offsets = self.plan.start..self.end_offset;
         self.producers.reduce_to_upload_state(live);
-        let is_live_stored = marks::planted!("tiering: store the producer state of the log end");
+        let is_live_stored = marks::injected_bug!("tiering: store the producer state of the log end");
         let producers = snapshot::encode(if is_live_stored { live } else { &self.producers });
 
         // A transaction's marker may lie beyond the extent, so only the live state knows all outcomes.

@@ -50,7 +50,7 @@ fn limits(view: &LogView, tiered_end: i64) -> Option<RetentionLimits> {
     if !view.permits_expiry || view.is_read_only || !view.config.is_enabled {
         return None;
     }
-    let counted_from = if marks::planted!("tiering: count uploaded segments twice") { 0 } else { tiered_end };
+    let counted_from = if marks::injected_bug!("tiering: count uploaded segments twice") { 0 } else { tiered_end };
     let retention_ms = view.config.retention_ms;
     Some(RetentionLimits {
         expired_before_ms: (retention_ms >= 0).then(|| view.now.wall_ms.saturating_sub(retention_ms)),

@@ -183,7 +183,7 @@ impl Session {
     /// The manifest is trimmed only to a log start offset that is durable on all in-sync replicas. Otherwise the next
     /// leader could have a lower one, and advertise deleted records.
     fn next_trim(&self, view: &LogView, timer: &mut Timer) -> Option<Step> {
-        let is_early = marks::planted!("tiering: trim before the log start offset is replicated");
+        let is_early = marks::injected_bug!("tiering: trim before the log start offset is replicated");
         let replicated_start = if is_early { view.log_start } else { view.replicated_start };
         let has_extents = self.summary.oldest.is_some();
         if has_extents && replicated_start < view.log_start.min(self.submitted_end) {

@@ -67,7 +67,7 @@ fn due_segment(view: &LogView, start: i64, timer: &mut Timer) -> Option<SegmentI
     }
 
     // Below the last stable offset every transaction is decided, so the extent's list of aborted ones is final.
-    let is_unstable_allowed = marks::planted!("tiering: upload beyond the last stable offset");
+    let is_unstable_allowed = marks::injected_bug!("tiering: upload beyond the last stable offset");
     let stable_end = if is_unstable_allowed { view.high_watermark } else { view.last_stable_offset };
     let final_end = view.backup.map_or(stable_end, |backup| backup.final_end);
     let segment = view.segments_above(start).first().copied()?;

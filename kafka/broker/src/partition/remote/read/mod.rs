@@ -126,7 +126,7 @@ impl<'a, S: Storage> TierReads<'a, S> {
                 // These batches may have been written by any release on any replica.
                 result.may_need_recompression = true;
                 result.chunks = chunks;
-                if marks::planted!("tiering: list the partition's aborted transactions for a remote read") {
+                if marks::injected_bug!("tiering: list the partition's aborted transactions for a remote read") {
                     add_aborted_transactions(partition, params, &mut result);
                 } else if params.read_committed {
                     result.aborted = aborted;
@@ -139,7 +139,7 @@ impl<'a, S: Storage> TierReads<'a, S> {
             CacheRead::Gap => {}
             CacheRead::Miss if self.should_wait(key, range.from, params.download_wait) => return RemoteRead::Wait,
             CacheRead::Miss => result.hint = FetchHint::AwaitsRemoteRead,
-            CacheRead::Failed if marks::planted!("tiering: report a failed remote read as out of range") => {
+            CacheRead::Failed if marks::injected_bug!("tiering: report a failed remote read as out of range") => {
                 result = FetchResult::failed(ErrorCode::OffsetOutOfRange);
             }
             CacheRead::Failed => {

@@ -86,7 +86,7 @@ fn first_revoked_in_bucket<C>(
         return Err(FollowerError::UnalignedManifest);
     }
     let first = Offset(first).max(partition.offsets.log_start());
-    let is_ignored = marks::planted!("region: keep the extents of revoked transactions");
+    let is_ignored = marks::injected_bug!("region: keep the extents of revoked transactions");
     Ok((partition.has_uploaded_as_observer(first) && !is_ignored).then_some(first))
 }
 
@@ -143,7 +143,7 @@ fn record_append<C>(partition: &mut Partition<C>, batch: &FetchedBatch<'_>, now:
 
     // The follower needs the producer state to detect duplicates once it leads.
     if let Some(producer_batch) = &batch.producer_batch
-        && !marks::planted!("follower: track no producer state")
+        && !marks::injected_bug!("follower: track no producer state")
     {
         // A follower that is catching up appends old batches, so the time of this append must not delay producer eviction.
         if batch.is_committed {

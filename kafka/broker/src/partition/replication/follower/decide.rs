@@ -177,7 +177,7 @@ impl CompactionGap {
         // A promoted region's first batches are its failover aborts. Its settings at the time of their compaction are unknown.
         self.may_hide_failover_abort
             || (!self.log_age_ms.is_some_and(|age_ms| self.safe_ages_ms.contains(&age_ms))
-                && !marks::planted!("follower: resume from a log of any age"))
+                && !marks::injected_bug!("follower: resume from a log of any age"))
     }
 }
 

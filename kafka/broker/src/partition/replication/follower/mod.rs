@@ -130,7 +130,7 @@ impl<S: Storage> Partitions<S> {
         request: &FetchPartition,
         response: &PartitionData<'_>,
     ) -> bool {
-        if !self.is_current_fetch(&key, request) && !marks::planted!("follower: apply a stale fetch response") {
+        if !self.is_current_fetch(&key, request) && !marks::injected_bug!("follower: apply a stale fetch response") {
             return false;
         }
         let Some(partition) = self.table.get_mut(&key) else { return false };

@@ -136,7 +136,7 @@ impl<S: Storage> Partitions<S> {
         let is_disjoint = start > fetch_offset || (request.last_fetched_epoch < 0 && start != fetch_offset);
         if start < 0
             || !is_disjoint
-            || marks::planted!("follower: stay below the leader's log start")
+            || marks::injected_bug!("follower: stay below the leader's log start")
             || !self.is_current_fetch(&key, request)
         {
             return;
@@ -178,7 +178,7 @@ impl<S: Storage> Partitions<S> {
         let log_end = Offset(bounds.end);
         log_lost_records(partition, key.index, log_end);
 
-        if !marks::planted!("follower: keep the state of truncated batches") {
+        if !marks::injected_bug!("follower: keep the state of truncated batches") {
             partition.truncate_derived_state(log_end);
         }
         partition.offsets.reload(bounds);

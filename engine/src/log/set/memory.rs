@@ -124,7 +124,7 @@ impl LogSet {
     }
 
     /// Evicts the oldest written chunks while the tail caches exceed their budget.
-    fn evict_over_budget(&mut self) {
+    pub(super) fn evict_over_budget(&mut self) {
         for _ in 0..self.memory.eviction_order.len().min(EVICTIONS_MAX) {
             if self.memory.cached_bytes <= self.tail_cache_budget() {
                 return;

@@ -1,7 +1,6 @@
 //! The active controller polls the peer's role and settings. A follower then replicates [`topics`](super::topics), and a promoted region
 //! makes its peer a follower. Each step follows from the metadata of both, so a new controller resumes where the last one stopped.
 
-use super::catalog::Catalog;
 use super::context::Context;
 use super::{Duty, Region, error_name};
 use crate::Chunk;

@@ -136,9 +136,9 @@ pub(super) fn snapshot(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecor
     let mut records: Vec<GroupRecord> = state.members.iter().map(|(id, m)| member(group, id, &m.metadata)).collect();
     records.push(group_epoch(group, state));
     records.extend(state.patterns.iter().map(|(text, resolved)| pattern(group, text, resolved)));
-    records.extend(state.targets.iter().map(|(id, partitions)| target(group, id, partitions)));
+    records.extend(state.targets.iter().map(|(id, partitions)| target_assignment(group, id, partitions)));
     records.push(assignment_epoch(group, state));
-    records.extend(state.members.keys().filter_map(|id| current(group, id, state)));
+    records.extend(state.members.keys().filter_map(|id| current_assignment(group, id, state)));
     records
 }
 

@@ -95,8 +95,8 @@ pub(super) fn snapshot(group: &GroupId, state: &ShareGroup) -> Vec<GroupRecord> 
     for (id, it) in &state.members {
         records.extend([
             member(group, id, &it.metadata),
-            target(group, id, &it.target),
-            current(group, id, &it.current),
+            target_assignment(group, id, &it.target),
+            current_assignment(group, id, &it.current),
         ]);
     }
     records.push(assignment_epoch(group, state));

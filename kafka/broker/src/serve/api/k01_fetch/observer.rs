@@ -65,5 +65,5 @@ pub(super) fn charge_fair_queue<C: Chunk>(
 /// Whether the partition has committed records after `chunks`.
 fn is_behind<C: Chunk>(position: &FetchPosition, result: &FetchResult<C>, chunks: &[C]) -> bool {
     let end = chunks.last().and_then(|chunk| end_of_batches(chunk));
-    end.map_or(position.fetch_offset, |end| end.offset).0 < result.high_watermark
+    end.map_or(position.fetch_offset, |end| end.offset).0 < result.offsets.encode().high_watermark
 }

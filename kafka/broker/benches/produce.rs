@@ -33,8 +33,8 @@ fn produce(criterion: &mut Criterion) {
                     let now = world.now;
                     let broker = &mut world.brokers[0];
                     broker.handle_input(Input::Frame { conn, seq: 0, frame }, now);
-                    for event in broker.store_mut().take_events() {
-                        broker.handle_deprecated_store_event(event, now);
+                    for event in broker.store_mut().take_storage_events() {
+                        broker.handle_storage_event(&event, now);
                     }
                     assert!(matches!(broker.poll_shard_effect(), Some(Effect::Reply { .. })));
                     world

@@ -5,10 +5,8 @@
 
 /// Files that define or construct a released type whose deprecated part cannot move to `compat`.
 const RELEASED_TYPES_IN: &[&str] = &[
-    // The test double implements the released `Store`, and its events are passed on.
-    "kafka/broker/src/testing/replicas.rs",
+    // A released method of the test double returns a reference to a deprecated type.
     "kafka/broker/src/testing/store.rs",
-    "kafka/broker/src/testing/world.rs",
     // The snapshot writer shares private functions with the current code.
     "kafka/node-storage/src/metadata_log/snapshots.rs",
     // Public fields.

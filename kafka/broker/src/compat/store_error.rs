@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_a_released_store_rejects_gets_its_cause() {
+    fn the_test_double_rejects_a_batch_with_the_causes_that_the_adapter_finds() {
         let (mut store, config) = (Memory::default(), LogConfig::default());
         let new_log = NewLog { topic: "t".into(), topic_id: [1; 16], partition: 0, config, dir: DirChoice::Any };
         let log = <Memory as LogStorage>::create(&mut store, &new_log);

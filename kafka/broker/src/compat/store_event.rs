@@ -39,7 +39,7 @@ impl StoreEvent {
 }
 
 impl<S: Storage> Broker<S> {
-    /// Handles an event of a released `Store`, such as the test double.
+    /// Handles an event of a released `Store`.
     #[doc(hidden)]
     pub fn handle_deprecated_store_event(&mut self, event: StoreEvent, now: Now) {
         self.begin_input(now);

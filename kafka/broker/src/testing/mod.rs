@@ -4,7 +4,7 @@
 mod calls;
 mod chunk;
 mod compat;
-mod memory;
+mod controls;
 pub mod parsers;
 mod replicas;
 mod settings;
@@ -15,8 +15,7 @@ pub use calls::{
     Call, FetchCall, FetchedPart, Produced, ask_offsets, body_of, fetch, produce, produce_frame, produced, records,
 };
 pub use chunk::MemoryChunk;
-pub use memory::{Memory, Spoiled};
 pub use replicas::Replicas;
 pub use settings::{cluster_image, settings_with, values};
-pub use store::MemoryStorage;
+pub use store::{Memory, Spoiled};
 pub use world::{Outcome, World};

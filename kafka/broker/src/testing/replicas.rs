@@ -2,7 +2,7 @@
 //! controller and no fault: the test publishes the metadata, and every append is durable at once.
 
 use super::chunk::MemoryChunk;
-use super::memory::Memory;
+use super::store::Memory;
 use super::world::{Outcome, joined};
 use crate::cluster::{ClusterEffect, ClusterInput, LinkId};
 use crate::metadata::record::{self, Record};

@@ -1,10 +1,15 @@
-//! The storage interface on vectors. A test drives it through [`Memory`](super::Memory).
+//! The storage interface on vectors. The methods with which a test drives it are in `controls`.
 //!
 //! It differs from the engine in what it leaves to the test: nothing becomes durable, rolls or expires by itself. It
 //! repairs and compacts nothing.
+//!
+//! Releases promise that [`Memory`] is a `Store`, so it implements the interface under the marker [`ViaStore`], and the
+//! adapter passes each of the broker's calls on unchanged. That makes two implementations, so a test selects one:
+//! `<Memory as LogStorage>::offsets(store, log)`.
 
 use super::chunk::MemoryChunk;
 use crate::config::CleanerSettings;
+use crate::internal::ViaStore;
 use crate::log_dirs::DirId;
 use crate::store::dirs::{DirStorage, FutureReplica};
 use crate::store::repair::RepairStorage;
@@ -17,11 +22,12 @@ use protocol::batch::{BatchView, patch};
 use protocol::strays::StrayReason;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 
-/// The logs of one shard, as the broker calls them.
+/// The storage of one shard.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryStorage {
+pub struct Memory {
     pub(super) logs: BTreeMap<LogId, Log>,
     pub(super) next_id: u32,
     cordoned: Vec<DirId>,
@@ -41,7 +47,20 @@ pub struct MemoryStorage {
     pub rebuilt_elsewhere: usize,
     /// The first dirty offset of every log.
     pub first_dirty: i64,
+    /// The faults to inject into disk reads.
+    pub spoiled: Vec<Spoiled>,
+    /// The number of bytes read from disk.
+    pub disk_bytes: Arc<AtomicUsize>,
     pub(super) events: Vec<StorageEvent>,
+}
+
+/// A fault that is injected into disk reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Spoiled {
+    /// Every read of this log fails its checksum.
+    Corrupt(LogId),
+    /// Every read of this log fails with an I/O error.
+    Io(LogId),
 }
 
 /// One log.
@@ -139,7 +158,7 @@ fn choose_dir(choice: DirChoice, cordoned: &[DirId]) -> Option<DirId> {
     }
 }
 
-impl MemoryStorage {
+impl Memory {
     /// Appends a batch that starts at or above the log end offset.
     fn push(&mut self, id: LogId, batch: Append<'_>) -> Result<(), AppendError> {
         let log = self.logs.get_mut(&id).ok_or(AppendError::Deleted)?;
@@ -172,7 +191,7 @@ impl MemoryStorage {
     }
 }
 
-impl<R> LogStorage<R> for MemoryStorage {
+impl LogStorage<ViaStore> for Memory {
     type Chunk = MemoryChunk;
 
     fn create(&mut self, spec: &NewLog) -> LogId {
@@ -231,7 +250,7 @@ impl<R> LogStorage<R> for MemoryStorage {
     }
 
     fn append_chunk(&mut self, log: LogId, records: &mut MemoryChunk, batch: BatchMetadata) -> Result<(), AppendError> {
-        LogStorage::<R>::append(self, log, batch.with_bytes(records))
+        LogStorage::<ViaStore>::append(self, log, batch.with_bytes(records))
     }
 
     fn append_as_follower(&mut self, id: LogId, batch: &BatchView<'_>) -> Result<(), FollowerAppendError> {
@@ -393,7 +412,7 @@ impl<R> LogStorage<R> for MemoryStorage {
     }
 }
 
-impl<R> DirStorage<R> for MemoryStorage {
+impl DirStorage<ViaStore> for Memory {
     fn location(&self, log: LogId) -> LogLocation {
         self.logs[&log].location
     }
@@ -433,7 +452,7 @@ impl<R> DirStorage<R> for MemoryStorage {
 }
 
 /// No log is ever damaged. The simulator tests repair, on the engine.
-impl<R> RepairStorage<R> for MemoryStorage {
+impl RepairStorage<ViaStore> for Memory {
     fn start_verification(&mut self, _: LogId) {}
     fn is_verification_done(&self, _: LogId) -> Option<bool> {
         Some(true)

@@ -2,7 +2,7 @@
 //! keep their order, as in a mailbox; everything else may overtake everything.
 
 use super::chunk::MemoryChunk;
-use super::memory::{Memory, Spoiled};
+use super::store::{Memory, Spoiled};
 use crate::cluster::health::Probed;
 use crate::cluster::{ClusterEffect, ClusterInput, FoundMetadata};
 use crate::config::resource::ResourceType;
@@ -318,7 +318,7 @@ impl World {
         for broker in self.brokers.drain(..) {
             let mut store = broker.store().clone();
             store.crash();
-            logs.extend(store.storage.logs.into_values());
+            logs.extend(store.logs.into_values());
         }
         self.mail.clear();
         self.unflushed = Default::default();
@@ -330,10 +330,10 @@ impl World {
             let partition = log.spec.partition;
             let shard = usize::from(shard_of(topic_id, partition, shards).0);
             let broker = &mut self.brokers[shard];
-            let id = broker.store_mut().create(&log.spec);
+            let id = <Memory as LogStorage>::create(broker.store_mut(), &log.spec);
             let snapshot = log.snapshot.clone();
             let topic = log.spec.topic.clone();
-            broker.store_mut().storage.logs.insert(id, log);
+            broker.store_mut().logs.insert(id, log);
             let upto = snapshot.as_ref().map_or(0, |(upto, _)| *upto);
             let batches = broker.store().batches_from(id, upto);
             broker.adopt(&RecoveredLog { log: id, topic, topic_id, partition, snapshot, batches });

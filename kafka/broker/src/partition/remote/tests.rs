@@ -1,4 +1,4 @@
-//! The two start offsets of a tiered partition on a whole broker. The test store never makes a state file durable, so each restart
+//! The two start offsets of a tiered partition on a whole broker. These tests never make a state file durable, so each restart
 //! here is one without that file.
 
 mod reads;
@@ -57,7 +57,7 @@ impl Rig {
     fn delete_locally(&mut self, start: i64) {
         let (id, now) = (self.partition().log, self.world.now);
         let broker = &mut self.world.brokers[0];
-        LogStorage::advance_log_start(broker.store_mut(), id, start);
+        <Memory as LogStorage>::advance_log_start(broker.store_mut(), id, start);
         broker.store_mut().lose_below(id, start);
         broker.handle_storage_event(&StorageEvent::LogStartAdvanced { id, start }, now);
     }
@@ -183,7 +183,7 @@ fn a_new_log_start_counts_only_once_the_state_file_is_durable() {
     rig.world.brokers[0].partitions.with_tiering(|tiering| tiering.raise_log_start(rig.key, Offset(3)));
     assert_eq!(rig.starts(), (3, 3));
     assert_eq!(rig.partition().replicated_log_start(rig.store()), Offset(0));
-    assert_eq!(LogStorage::offsets(rig.store(), rig.partition().log).local_start, 0);
+    assert_eq!(<Memory as LogStorage>::offsets(rig.store(), rig.partition().log).local_start, 0);
 }
 
 #[test]

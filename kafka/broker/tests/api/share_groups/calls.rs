@@ -137,7 +137,7 @@ pub(super) fn state_log(rig: &mut Rig) -> (&mut Memory, broker::LogId) {
 /// A letter for each record from the log start on: snapshot, update or tombstone.
 pub(super) fn state_records(rig: &mut Rig) -> String {
     let (store, log) = state_log(rig);
-    let (start, mut letters) = (store.offsets(log).start, String::new());
+    let (start, mut letters) = (<Memory as LogStorage>::offsets(store, log).start, String::new());
     for batch in iter_batches(&store.bytes_of(log)).flatten().filter(|batch| batch.base_offset() >= start) {
         for record in batch.records(&Limits { decompressed_bytes_max: 1 << 20 }).unwrap().iter().flatten() {
             letters.push(record.value.map_or('T', |_| ['S', 'U'][usize::from(record.key.unwrap()[1])]));

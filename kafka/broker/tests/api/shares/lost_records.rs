@@ -3,6 +3,7 @@
 use super::queue::*;
 use broker::internal::LogStorage;
 use broker::metadata::record::Record;
+use broker::testing::Memory;
 use protocol::messages::RegisterBrokerRecord;
 
 /// Produces offsets 0 to 5, one batch each, and acknowledges them with `acks`. Then a crash loses the records from
@@ -17,7 +18,7 @@ fn consume_and_lose(q: &mut Queue<'_>, acks: &[i8; 6], end: i64) {
 
 fn lose(q: &mut Queue<'_>, end: i64) {
     let (store, log) = q.rig.log(0);
-    store.truncate_by_epoch(log, i32::MAX, end).unwrap();
+    <Memory as LogStorage>::truncate_by_epoch(store, log, i32::MAX, end).unwrap();
     q.rig.world.change_incarnation();
     q.rig.restart();
 }

@@ -6,6 +6,7 @@ use broker::config::resource::ResourceType;
 use broker::internal::{EVER_TIERED, LogStorage, REMOTE_STORAGE_URL};
 use broker::metadata::record;
 use broker::store::StorageEvent;
+use broker::testing::Memory;
 use tiering::request::{Block, Failure, Operation, Request, Response};
 
 /// A fetch waits for a download as long as for records.
@@ -20,7 +21,7 @@ fn offload(q: &mut Queue<'_>, start: i64) -> Block {
     let (shard, id) = world.log_of(q.topic, 0);
     let broker = &mut world.brokers[shard];
     let batches = broker.store().bytes_of(id);
-    LogStorage::advance_log_start(broker.store_mut(), id, start);
+    <Memory as LogStorage>::advance_log_start(broker.store_mut(), id, start);
     broker.store_mut().lose_below(id, start);
     broker.handle_storage_event(&StorageEvent::LogStartAdvanced { id, start }, world.now);
     Block { offsets: 0..start, batches, aborted: Vec::new(), following: Vec::new() }

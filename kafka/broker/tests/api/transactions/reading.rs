@@ -2,6 +2,7 @@
 
 use super::rig::{Read, each_rig, fetch_request, read_of};
 use broker::internal::LogStorage;
+use broker::testing::Memory;
 use protocol::ErrorCode;
 use protocol::messages::*;
 
@@ -113,7 +114,7 @@ fn a_partition_whose_snapshot_is_not_understood_is_neither_read_nor_written_nor_
         let producer = rig.init();
         let producer = rig.transact(producer, "a", false);
         let (store, log) = rig.log(0);
-        store.write_snapshot(log, 2, vec![99]);
+        <Memory as LogStorage>::write_snapshot(store, log, 2, vec![99]);
         rig.restart();
         let fetched = rig.ask(12, &fetch_request(0, 0, true)).responses[0].partitions[0].error_code;
         assert_eq!(fetched, ErrorCode::KafkaStorageError.code());

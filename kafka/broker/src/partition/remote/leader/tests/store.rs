@@ -1,4 +1,5 @@
-//! Storage for one tiered log. It adds segments and a remote state file to [`Memory`], which has neither.
+//! Storage for one tiered log. Unlike [`Memory`], which it wraps, it reads only from disk, and a segment keeps its
+//! base offset when the log start offset moves into it.
 
 use crate::config::CleanerSettings;
 use crate::log_dirs::DirId;
@@ -20,8 +21,6 @@ use std::ops::Range;
 pub(super) struct SegmentedStore {
     memory: Memory,
     segments: Vec<SegmentInfo>,
-    state_file: Vec<u8>,
-    state_write: Option<(LogId, Vec<u8>)>,
     pub(super) upload_hold: Option<i64>,
     pub(super) events: VecDeque<StorageEvent>,
 }
@@ -38,10 +37,9 @@ impl SegmentedStore {
 
     /// Makes the last write of the remote state file durable.
     pub(super) fn flush_state(&mut self) {
-        if let Some((id, bytes)) = self.state_write.take() {
-            self.state_file = bytes;
-            self.events.push_back(StorageEvent::RemoteStateDurable { id });
-        }
+        self.memory.flush_remote_states();
+        let events = self.memory.take_storage_events().into_iter();
+        self.events.extend(events.filter(|event| matches!(event, StorageEvent::RemoteStateDurable { .. })));
     }
 
     pub(super) fn read_disk(&mut self, log: LogId, range: ReadRange) -> Vec<MemoryChunk> {
@@ -107,14 +105,6 @@ impl LogStorage for SegmentedStore {
         self.upload_hold = offset;
     }
 
-    fn write_remote_state(&mut self, log: LogId, bytes: Vec<u8>) {
-        self.state_write = Some((log, bytes));
-    }
-
-    fn remote_state(&self, _: LogId) -> Option<&[u8]> {
-        (!self.state_file.is_empty()).then_some(&self.state_file[..])
-    }
-
     fn leader_epochs(&self, log: LogId) -> Vec<(i32, i64)> {
         let last = <Memory as LogStorage>::end_offset_for_epoch(&self.memory, log, i32::MAX);
         let (mut epochs, mut start) = (Vec::new(), self.segments.first().map_or(0, |segment| segment.base));
@@ -141,6 +131,7 @@ impl LogStorage for SegmentedStore {
         size_bytes(log: LogId) -> u64;
         converted_bytes() -> usize;
         checkpointed_log_start(log: LogId) -> Option<i64>;
+        remote_state(log: LogId) -> Option<&[u8]>;
         first_dirty_offset(log: LogId) -> i64;
     }
     forward_mut! { LogStorage:
@@ -157,6 +148,7 @@ impl LogStorage for SegmentedStore {
         advance_log_start(log: LogId, offset: i64);
         set_replication_hold(log: LogId, offset: i64);
         set_backup_hold(log: LogId, offset: Option<i64>);
+        write_remote_state(log: LogId, bytes: Vec<u8>);
         compact(log: LogId, terms: CompactionTerms);
         set_peers_first_dirty_offset(log: LogId, offset: i64);
         set_keep_tombstones(log: LogId, keep: bool);

@@ -17,7 +17,7 @@ pub(crate) const ENABLE: &str = "remote.storage.enable";
 /// A private topic setting. The controller adds it when it first accepts [`ENABLE`], which has no effect without it.
 /// So a value that Kafka stored, or that a region without a bucket copied, holds no segment back. It stays after tiered
 /// storage is disabled, because the bucket may still have objects of the topic. Its value is the topic's id there.
-pub(crate) const EVER_TIERED: &str = "ringlog.tiered";
+pub(crate) const EVER_TIERED: &str = protocol::internal::state::TIERED;
 
 /// A local retention that equals the total retention.
 pub(crate) const SAME_AS_TOTAL: i64 = -2;

@@ -8,9 +8,9 @@ pub(crate) const LISTENER: &str = "schema.registry.listener";
 
 /// Marks the registry's topic.
 pub(crate) const REGISTRY: &str = "ringlog.schema.registry";
-pub(crate) const ID_FLOOR: &str = "ringlog.schema.id.floor";
+pub(crate) const ID_FLOOR: &str = protocol::internal::state::SCHEMA_ID_FLOOR;
 /// The controller sets it in the same batch as an unclean election of the registry's topic.
-pub(crate) const UNCLEAN_EPOCH: &str = "ringlog.schema.unclean.epoch";
+pub(crate) const UNCLEAN_EPOCH: &str = protocol::internal::state::SCHEMA_UNCLEAN_EPOCH;
 pub(crate) const KEY_VALIDATION: &str = "confluent.key.schema.validation";
 pub(crate) const VALUE_VALIDATION: &str = "confluent.value.schema.validation";
 pub(crate) const KEY_STRATEGY: &str = "confluent.key.subject.name.strategy";

@@ -3,6 +3,7 @@
 
 use super::region::{CUT, RegionRole};
 use super::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicImage};
+use protocol::internal::state;
 use protocol::region::CUT_PENDING;
 pub(crate) use protocol::region::{SHADOW_OFFSETS, SHADOW_TRANSACTIONS};
 
@@ -13,15 +14,15 @@ pub(crate) const SHADOWS: [(&str, &str); 2] =
 pub(crate) const BASELINE_GROUP: &str = "__ringlog_region_baseline";
 
 /// The primary's cluster id.
-pub(crate) const SOURCE: &str = "region.source";
+pub(crate) const SOURCE: &str = state::REGION_SOURCE;
 /// How many baselines have been stored. As a topic setting it reaches every replica without reconfiguring other topics.
-pub(crate) const BASELINES: &str = "region.baselines";
+pub(crate) const BASELINES: &str = state::REGION_BASELINES;
 /// A stalled partition that the last baseline has not waited for.
-pub(crate) const WAIVED: &str = "region.waived";
+pub(crate) const WAIVED: &str = state::REGION_WAIVED;
 /// Set while the primary is read-only for a switchover.
-pub(crate) const SOURCE_YIELDS: &str = "region.source.yields";
+pub(crate) const SOURCE_YIELDS: &str = state::REGION_SOURCE_YIELDS;
 /// On a primary's `__transaction_state`: a counter that rises whenever its followers have replicated everything before the last rise.
-pub(crate) const ROUND: &str = "region.round";
+pub(crate) const ROUND: &str = state::REGION_ROUND;
 
 pub(crate) fn is_shadow_name(name: &str) -> bool {
     SHADOWS.iter().any(|(shadow, _)| *shadow == name)

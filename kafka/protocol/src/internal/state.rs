@@ -1,4 +1,4 @@
-//! The table of broker configs that hold a cluster's own state rather than a user's settings.
+//! The tables of broker and topic configs that hold a cluster's own state rather than a user's settings.
 //!
 //! Kafka's metadata log has no other place for such state. Kafka and earlier releases keep these configs and ignore them.
 //! The format of each value is stated beside its type.
@@ -52,6 +52,34 @@ table! {
     }
 }
 
+table! {
+    /// The topic keys that only the controller sets or removes.
+    TOPIC_KEYS {
+        /// How many baselines a follower region has stored.
+        REGION_BASELINES = "region.baselines";
+        /// A primary region's current round.
+        REGION_ROUND = "region.round";
+        /// The cluster that a shadow topic replicates.
+        REGION_SOURCE = "region.source";
+        /// That cluster is read-only for a switchover.
+        REGION_SOURCE_YIELDS = "region.source.yields";
+        /// A stalled partition that the last baseline has not waited for.
+        REGION_WAIVED = "region.waived";
+        /// The topic's id in the bucket, once tiered storage has been enabled.
+        TIERED = "ringlog.tiered";
+    }
+}
+
+table! {
+    /// The keys of the schema registry's topic that prevent the reuse of schema ids. Clients may change them.
+    REGISTRY_KEYS {
+        /// The registry's lower bound for new schema ids.
+        SCHEMA_ID_FLOOR = "ringlog.schema.id.floor";
+        /// The leader epoch of the last unclean election.
+        SCHEMA_UNCLEAN_EPOCH = "ringlog.schema.unclean.epoch";
+    }
+}
+
 /// Whether a cluster-wide key holds the cluster's own state. A replacement of all configs keeps such a key, and a
 /// restore does not copy it to another cluster.
 pub fn is_cluster_state(key: &str) -> bool {
@@ -68,7 +96,7 @@ mod tests {
 
     #[test]
     fn no_two_rows_cover_one_name() {
-        for table in [KEYS, BROKERS] {
+        for table in [KEYS, BROKERS, TOPIC_KEYS, REGISTRY_KEYS] {
             for name in table {
                 assert_eq!(table.iter().filter(|row| covers(row, name)).count(), 1, "{name}");
             }

@@ -16,7 +16,7 @@ use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::{MetadataImage, region};
 use protocol::ErrorCode;
-use protocol::internal::state::is_cluster_state;
+use protocol::internal::state::{TOPIC_KEYS, is_cluster_state};
 
 /// The resource whose configuration is altered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,10 +76,10 @@ impl Plan {
         };
 
         // The keys that hold a topic's internal state survive any alteration.
-        if let Some(mark) = before.get(remote::EVER_TIERED) {
-            after.entry(remote::EVER_TIERED.to_owned()).or_insert_with(|| mark.clone());
-        }
         if kind == ResourceType::Topic {
+            for (key, value) in TOPIC_KEYS.iter().filter_map(|key| before.get_key_value(*key)) {
+                after.entry(key.clone()).or_insert_with(|| value.clone());
+            }
             super::schemas::keep_registry_state(&before, &mut after);
         }
 
@@ -220,6 +220,8 @@ fn check_name(target: &Target) -> Result<(), Rejection> {
         Target::Group(name) if name.is_empty() => Err(invalid_request("Default group resources are not allowed.")),
         Target::ClientMetrics(name) if name.is_empty() => Err(invalid_request("Subscription name can't be empty")),
         Target::Topic(name) => Ok(names::validate(name)?),
+        // The configs of negative ids hold cluster state.
+        Target::Broker(id) if *id < 0 => Err(invalid_request(format!("Node id must not be negative, but it is: {id}"))),
         Target::Broker(_) | Target::AllBrokers | Target::Group(_) | Target::ClientMetrics(_) => Ok(()),
     }
 }
@@ -317,6 +319,7 @@ mod tests {
     use crate::config::alter::Operation;
     use crate::settings::{BrokerSettings, ClusterSettings};
     use protocol::Uuid;
+    use protocol::internal::state::{BROKERS, REGION_ROUND};
     use protocol::messages::TopicRecord;
     use std::sync::Arc;
 
@@ -346,6 +349,31 @@ mod tests {
             assert_eq!(plan.image().region_value(key), Some(value), "{key}");
         }
         assert_eq!(plan.image().region_value("log.roll.ms"), None);
+    }
+
+    #[test]
+    fn no_alteration_removes_the_state_of_a_topic_or_a_negative_broker_id() {
+        let mut records = vec![
+            TopicRecord { name: "t".into(), topic_id: Uuid([7; 16]) }.into(),
+            record::config(ResourceType::Topic, "t", REGION_ROUND, Some("7")),
+        ];
+        records.extend(BROKERS.iter().map(|id| record::config(ResourceType::Broker, id, "1", Some("7"))));
+        let mut plan = Plan::new(MetadataImage::default().with(&records, records.len() as i64).unwrap());
+        let removals = |key: &str| {
+            let step = Step { key: key.to_owned(), operation: Operation::Delete, value: String::new() };
+            [How::Replace(Values::new()), How::Steps(vec![step])]
+        };
+
+        for how in removals(REGION_ROUND) {
+            plan.alter_configs(&Target::Topic("t".to_owned()), &how).unwrap();
+            assert!(plan.image().topic("t").unwrap().overrides.contains_key(REGION_ROUND), "{how:?}");
+        }
+        for id in BROKERS {
+            for how in removals("1") {
+                let result = plan.alter_configs(&Target::Broker(id.parse().unwrap()), &how);
+                assert_eq!(result.unwrap_err().code, ErrorCode::InvalidRequest, "{id}: {how:?}");
+            }
+        }
     }
 
     #[test]

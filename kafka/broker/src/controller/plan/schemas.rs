@@ -2,7 +2,7 @@
 
 use super::{Plan, Rejection};
 use crate::config::resource::ResourceType;
-use crate::config::schemas::{ID_FLOOR, REGISTRY, UNCLEAN_EPOCH, is_registry};
+use crate::config::schemas::{REGISTRY, UNCLEAN_EPOCH, is_registry};
 use crate::config::{Values, topic};
 use crate::metadata::TopicImage;
 use crate::metadata::features::RINGLOG_VERSION;
@@ -10,6 +10,7 @@ use crate::metadata::image::RECOVERING;
 use crate::metadata::record::{self, Record};
 use crate::metadata::schemas::SCHEMAS_SINCE;
 use protocol::ErrorCode;
+use protocol::internal::state::REGISTRY_KEYS;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
@@ -83,7 +84,7 @@ impl Plan {
 /// Keeps the overrides that prevent the reuse of schema ids, while the topic is the registry's. A legacy AlterConfigs
 /// would replace them.
 pub(super) fn keep_registry_state(before: &Values, after: &mut Values) {
-    for key in [ID_FLOOR, UNCLEAN_EPOCH] {
+    for &key in REGISTRY_KEYS {
         if let Some(value) = before.get(key).filter(|_| is_registry(after)) {
             after.entry(key.to_owned()).or_insert_with(|| value.clone());
         }

@@ -143,6 +143,10 @@ pub(crate) const PRIVILEGED_SESSIONS_PER_REPLICA: usize = 4;
 /// partition costs about as much as that many reads.
 pub(crate) const EMPTY_FETCHES_MAX: u8 = 3;
 
+/// A follower's fetch reads its parked partitions again if none has done so for this many milliseconds. Their high watermarks reach
+/// the follower later, and their last fetch times are older, by at most this.
+pub(crate) const PARKED_MS_MAX: u64 = 100;
+
 /// Shortest interval between two heartbeats for a follower's idle partitions, in milliseconds. Its lag is overstated by at most this.
 pub(crate) const SESSION_HEARTBEAT_MS: u64 = 50;
 
@@ -196,6 +200,12 @@ pub const FETCH_BACKOFF_MS_MIN: u64 = 5;
 pub const KAFKA_LONG_POLL_AFTER_MS: u64 = 50;
 /// The most fetches that a follower pipelines on one connection to a Ringlog leader, while records keep arriving.
 pub const FETCHES_IN_FLIGHT: usize = 4;
+/// The most one-way acknowledgements between two fetch responses. Each counts as a request in flight until the fetches ahead of it
+/// have completed, and the leader stops reading a connection that has 256.
+pub(crate) const ONE_WAY_ACKS_MAX: u8 = 32;
+/// After a fetch response with more bytes of records, a follower acknowledges on another connection, because a leader stops reading
+/// one that has a backlog of responses.
+pub(crate) const ONE_WAY_ACK_RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// The most fetches that a bulk queue of a follower region has in flight.
 pub const BULK_FETCHES_IN_FLIGHT_MAX: usize = 96;

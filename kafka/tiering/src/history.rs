@@ -7,6 +7,11 @@
 //!  original   A ─► B ─► C ─► D ─► E        the bucket has E
 //!  copy            B, next C               it knows neither E nor a way there
 //! ```
+//!
+//! Two cases cannot be told from a move or a crash: a copy that starts while the original is stopped, and a snapshot
+//! from the original's last two intervals. An original that was displaced while it could not reach the bucket keeps
+//! writing until its next renewal. An abandoned object is taken over by a wiped cluster with the same id, and after
+//! `rebuild-metadata`. That command forgets the level and the directory if it has no readable snapshot.
 
 use std::fmt;
 use std::str::FromStr;
@@ -81,7 +86,7 @@ impl Renewal {
                 // A copy that has taken this history over has drawn later tokens.
                 let is_behind =
                     self.may_adopt && self.written.is_none_or(|written| found.token.offset < written.offset);
-                let is_own = self.knows(found.token) || marks::planted!("tiering: take over another history");
+                let is_own = self.knows(found.token) || marks::injected_bug!("tiering: take over another history");
                 (is_own || is_behind, (is_own && self.is_confirmed) || (place != 0 && found.place == place))
             }
         };

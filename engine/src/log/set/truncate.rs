@@ -84,7 +84,7 @@ impl LogSet {
 
         let next_epoch_start = log.epochs.entries().iter().find(|&&(known, _)| known > epoch).map(|&(_, start)| start);
         let next_epoch_start =
-            next_epoch_start.filter(|_| !marks::planted!("engine: truncate by the leader's epoch end alone"));
+            next_epoch_start.filter(|_| !marks::injected_bug!("engine: truncate by the leader's epoch end alone"));
         let to = leader_end.min(next_epoch_start.unwrap_or(log.offsets.end()));
 
         // The leader epoch cache clamps start offsets to the local log start offset. If the divergent epoch starts
@@ -259,8 +259,7 @@ impl LogSet {
 
         // The scan has verified the remaining batches, so any damage that was known is gone.
         let verified = Segment::new(&log.name.dir, Rc::new(remaining.index), segment.created);
-        let (read_history, renaming_file) = (Rc::clone(&segment.read_history), segment.renaming_file.take());
-        *segment = Segment { read_history, renaming_file, ..verified };
+        *segment = Segment { renaming_file: segment.renaming_file.take(), ..verified };
         log.writers.push_back(match remaining.has_file {
             true => SegmentWriter::new(base, BatchEnd { position, offset, header_crc }),
             false => SegmentWriter::without_file(base),

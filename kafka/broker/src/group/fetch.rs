@@ -30,7 +30,8 @@ impl GroupCoordinator {
 
     /// The offsets of a group that a transaction may be about to replace.
     pub(crate) fn unstable_offsets(&self, group: &GroupId) -> BTreeSet<TopicPartition> {
-        let group = self.groups.get(group).filter(|_| !marks::planted!("coordinator: report staged offsets as stable"));
+        let group =
+            self.groups.get(group).filter(|_| !marks::injected_bug!("coordinator: report staged offsets as stable"));
         group.into_iter().flat_map(|group| group.offsets.unstable()).collect_set()
     }
 
@@ -47,7 +48,7 @@ impl GroupCoordinator {
     /// too long for the remaining memory.
     pub(crate) fn check_active(&self, group: &GroupId) -> Result<(), ErrorCode> {
         self.check_partition(self.partition_of(group))?;
-        let fits = self.cx.long_ids.has_room_for(group.as_str()) || self.groups.contains_key(group);
+        let fits = self.cx.oversized_names.has_room_for(group.as_str()) || self.groups.contains_key(group);
         if fits { Ok(()) } else { Err(ErrorCode::InvalidGroupId) }
     }
 

@@ -38,7 +38,7 @@
 //! | generation | The high bits of a leader epoch. They keep the epochs of two regions apart (`metadata/region.rs`) |
 //! | failover abort, revocation | A region failover's abort marker, even for a committed transaction (`region/revocation.rs`) |
 //!
-//! `marks::planted!` is false in a normal build. It switches on a named bug, to check that the simulator finds it.
+//! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
 
 pub(crate) mod request;
 
@@ -240,6 +240,7 @@ impl<S: Storage> Partitions<S> {
                     self.submit_append(now, key, QueuedAppend::TxnMarker(reply_to, params, decided_ms));
                 }
                 PartitionRequest::Fetch(params) => fetches.push((reply_to, key, params)),
+                PartitionRequest::Acknowledge(params) => self.record_acknowledgement(key, &params),
                 PartitionRequest::ListOffsets(params) => self.list_offsets(reply_to, key, &params),
                 PartitionRequest::ListSegments { timestamp, count_max } => {
                     self.list_segments(reply_to, key, timestamp, count_max);

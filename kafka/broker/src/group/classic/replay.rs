@@ -18,7 +18,7 @@ impl ClassicGroup {
         let mut classic = ClassicGroup::new(group, state_since_wall_ms);
         classic.protocol_type = (!value.protocol_type.is_empty()).then(|| value.protocol_type.as_ref().into());
         classic.generation =
-            if marks::planted!("broker: reset the group generation") { 0 } else { value.generation.max(0) };
+            if marks::injected_bug!("broker: reset the group generation") { 0 } else { value.generation.max(0) };
         classic.members = value.members.iter().map(|m| restored_member(m, &protocol)).collect_map();
         let static_members = |(id, m): (&MemberId, &Member)| Some((m.instance.clone()?, id.clone()));
         classic.static_members = classic.members.iter().filter_map(static_members).collect();
@@ -36,7 +36,7 @@ impl ClassicGroup {
 
     /// Completes the load. Every member gets a full session timeout in which to find this coordinator.
     pub(crate) fn finish_replay(&mut self, cx: &mut GroupContext) {
-        self.charge_protocol_type(&cx.long_ids);
+        self.charge_protocol_type(&cx.oversized_names);
         self.members.keys().for_each(|id| self.restart_session(cx, id));
         if self.members.len() > cx.settings.members_max {
             self.prepare_rebalance(cx, "the group is larger than group.max.size");

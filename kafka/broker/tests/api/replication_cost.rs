@@ -1,0 +1,94 @@
+//! A replicated record costs each follower two packets, and the leader no reads of the other busy partitions. If this
+//! breaks, `acks=all` spends its CPU on messages and reads that carry nothing.
+
+use broker::testing::{Produced, Replicas, produce_frame, produced, records};
+use broker::{ConnId, PartitionKey};
+use protocol::Uuid;
+
+const ID: Uuid = Uuid([3; 16]);
+const NODES: i32 = 3;
+
+fn at_rest(shards: u16, partitions: i32) -> Replicas {
+    let mut cluster = Replicas::new(NODES, shards);
+    cluster.topic("t", ID, partitions);
+    cluster.advance(10_000);
+    cluster
+}
+
+fn frame(partition: i32) -> Vec<u8> {
+    produce_frame(9, -1, &[("t", ID, partition, &records(1_700_000_000_000, &["a"]))])
+}
+
+fn produce(cluster: &mut Replicas, conn: ConnId, partition: i32, offset: i64) {
+    assert_eq!(produced(&cluster.ask(conn, frame(partition)), 9), [Produced::at(offset)]);
+}
+
+/// The log end offset and the high watermark of a partition on each node.
+fn replicas(cluster: &Replicas, index: i32) -> Vec<(i64, i64)> {
+    let states = cluster.brokers.iter().filter_map(|it| it.replica_state(&PartitionKey { topic: ID, index }));
+    states.map(|it| (it.offsets.end, it.high_watermark)).collect()
+}
+
+#[test]
+fn a_lone_record_takes_two_packets_for_each_follower() {
+    let cluster = &mut at_rest(1, NODES);
+    let conn = cluster.connect(0);
+    (0..5).for_each(|offset| produce(cluster, conn, 0, offset));
+
+    let before = cluster.packet_count;
+    (5..105).for_each(|offset| produce(cluster, conn, 0, offset));
+    assert_eq!(cluster.packet_count - before, 100 * 2 * 2);
+}
+
+#[test]
+fn a_follower_receives_records_while_it_flushes_and_acknowledges_them_only_afterwards() {
+    let cluster = &mut at_rest(1, NODES);
+    let conn = cluster.connect(0);
+    (0..5).for_each(|offset| produce(cluster, conn, 0, offset));
+
+    cluster.brokers[2].store_mut().instant = false;
+    for end in 6..20 {
+        cluster.send(conn, frame(0));
+        cluster.advance(0);
+        assert_eq!(replicas(cluster, 0), [(end, 5); 3]);
+    }
+
+    cluster.flush(2);
+    assert_eq!(replicas(cluster, 0)[0], (19, 19));
+}
+
+/// Appends a record to each of the first `count` partitions that node 0 leads, one after the other.
+fn produce_round(cluster: &mut Replicas, conn: ConnId, count: i32, offset: i64) {
+    (0..count).for_each(|index| produce(cluster, conn, index * NODES, offset));
+}
+
+#[test]
+fn the_leader_does_not_read_busy_partitions_that_have_no_new_records() {
+    let [few, many] = [2, 30].map(|count| {
+        // With fewer partitions, the full scans of debug assertions would be counted.
+        let cluster = &mut at_rest(1, 300);
+        let conn = cluster.connect(0);
+        (0..10).for_each(|offset| produce_round(cluster, conn, count, offset));
+
+        let before = cluster.brokers[0].partition_visits();
+        (10..10 + 300 / i64::from(count)).for_each(|offset| produce_round(cluster, conn, count, offset));
+        cluster.brokers[0].partition_visits() - before
+    });
+    assert!(4 * many <= 5 * few, "300 records take {few} visits with 2 busy partitions, and {many} with 30");
+}
+
+#[test]
+fn followers_get_the_high_watermarks_of_parked_partitions() {
+    for shards in [1, 2] {
+        let cluster = &mut at_rest(shards, 4 * NODES);
+        let conn = cluster.connect(0);
+        (0..10).for_each(|offset| produce_round(cluster, conn, 4, offset));
+
+        cluster.advance(1_100);
+        (0..4).for_each(|index| assert_eq!(replicas(cluster, index * NODES), [(10, 10); 3]));
+
+        // The rig fails if the leader proposes to shrink the ISR.
+        cluster.advance(60_000);
+        produce_round(cluster, conn, 4, 10);
+    }
+}

@@ -4,8 +4,8 @@
 use super::address::Address;
 use super::connection::Connection;
 use super::error::{Cause, Error, Unreachable};
-use super::settings::Way;
-use super::versions::Served;
+use super::settings::Transport;
+use super::versions::SupportedVersions;
 use protocol::ErrorCode;
 use protocol::messages::ApiVersionsRequest;
 use std::io;
@@ -20,7 +20,7 @@ const CLIENT_SOFTWARE_NAME: &str = "ringlog-cli";
 pub(super) fn first(
     addresses: &[Address],
     client_id: &str,
-    way: &Way,
+    way: &Transport,
     timeout: Duration,
 ) -> Result<Connection, Unreachable> {
     let deadline = Instant::now() + timeout;
@@ -38,7 +38,7 @@ pub(super) fn first(
 }
 
 /// Connects to one address, and fetches the broker's API versions.
-pub(super) fn one(address: &Address, client_id: &str, way: &Way, timeout: Duration) -> Result<Connection, Cause> {
+pub(super) fn one(address: &Address, client_id: &str, way: &Transport, timeout: Duration) -> Result<Connection, Cause> {
     let deadline = Instant::now() + timeout;
     let stream = match &way.door {
         Some(door) => door().map_err(Cause::Io)?,
@@ -121,7 +121,7 @@ fn fetch_api_versions(mut connection: Connection, deadline: Instant, timeout: Du
         if response.error_code != 0 {
             return Err(Cause::NotKafka(format!("it responds to ApiVersions with error {}", response.error_code)));
         }
-        connection.served = Served::new(&response);
+        connection.served = SupportedVersions::new(&response);
         return Ok(connection);
     }
 }
@@ -179,14 +179,17 @@ mod tests {
     #[test]
     fn a_closed_port_refuses_the_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        assert!(matches!(one(&refusing_address(&listener), "t", &Way::default(), HANG), Err(Cause::RefusedConnection)));
+        assert!(matches!(
+            one(&refusing_address(&listener), "t", &Transport::default(), HANG),
+            Err(Cause::RefusedConnection)
+        ));
     }
 
     #[test]
     fn a_silent_listener_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let start = Instant::now();
-        assert!(matches!(one(&address_of(&listener), "t", &Way::default(), SHORT), Err(Cause::Timeout(_))));
+        assert!(matches!(one(&address_of(&listener), "t", &Transport::default(), SHORT), Err(Cause::Timeout(_))));
         // `bench timing` checks this measurement.
         println!("timing: connect-timeout {} 0 timeout of {SHORT:?}", start.elapsed().as_micros());
     }
@@ -196,7 +199,7 @@ mod tests {
         for bytes in
             [&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], b"", b"\x15\x03\x03\x00\x02\x02\x46", b"\0\0\0\x05\0\0\0\0\x07"]
         {
-            let got = one(&serve_bytes(bytes), "t", &Way::default(), HANG);
+            let got = one(&serve_bytes(bytes), "t", &Transport::default(), HANG);
             let Err(Cause::NotKafka(why)) = &got else { panic!("{bytes:?}: {got:?}") };
             assert_eq!(why.contains("web server"), bytes.starts_with(b"HTTP"), "{why}");
         }
@@ -205,7 +208,7 @@ mod tests {
     #[test]
     fn an_unresolvable_name_is_reported() {
         // The resolver rejects an empty label without asking a name server.
-        let got = one(&Address::new("no-such-host..invalid", 9092), "t", &Way::default(), HANG);
+        let got = one(&Address::new("no-such-host..invalid", 9092), "t", &Transport::default(), HANG);
         assert!(matches!(got, Err(Cause::Name(_))), "{got:?}");
     }
 
@@ -214,7 +217,7 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let refused = refusing_address(&silent);
         let start = Instant::now();
-        let error = first(&[address_of(&silent), refused], "t", &Way::default(), SHORT).unwrap_err();
+        let error = first(&[address_of(&silent), refused], "t", &Transport::default(), SHORT).unwrap_err();
         assert!(
             matches!(error.attempts[0].1, Cause::Timeout(_)) && matches!(error.attempts[1].1, Cause::RefusedConnection)
         );

@@ -3,7 +3,7 @@
 
 use super::address::Address;
 use super::error::Error;
-use super::versions::{Served, client_versions};
+use super::versions::{SupportedVersions, client_versions};
 use protocol::client::{Answer, AnswerError, Api, InFlight, Incoming};
 use protocol::{ApiKey, VersionRange};
 use security::client::Stream;
@@ -20,7 +20,7 @@ pub struct Connection {
     pub(super) stream: Stream,
     address: Address,
     client_id: String,
-    pub(super) served: Served,
+    pub(super) served: SupportedVersions,
     pub(super) next_correlation_id: i32,
     /// The end of the broker's quota throttling. It does not read from the connection until then.
     pub(super) throttled_until: Instant,
@@ -33,7 +33,7 @@ impl Connection {
             stream,
             address,
             client_id: client_id.to_owned(),
-            served: Served::default(),
+            served: SupportedVersions::default(),
             next_correlation_id: 0,
             throttled_until: Instant::now(),
         }
@@ -45,16 +45,16 @@ impl Connection {
     }
 
     /// The API versions that the broker supports.
-    pub fn served(&self) -> &Served {
+    pub fn supported_versions(&self) -> &SupportedVersions {
         &self.served
     }
 
     /// Sends a request in the newest version that both sides support, and waits for the response.
-    pub fn ask<Q: Api>(&mut self, request: &Q, timeout: Duration) -> Result<Answer<Q>, Error> {
+    pub fn request<Q: Api>(&mut self, request: &Q, timeout: Duration) -> Result<Answer<Q>, Error> {
         self.request_up_to(request, i16::MAX, timeout)
     }
 
-    /// Like [`ask`](Self::ask), in `version_max` or lower.
+    /// Like [`request`](Self::request), in `version_max` or lower.
     pub(super) fn request_up_to<Q: Api>(
         &mut self,
         request: &Q,
@@ -67,7 +67,7 @@ impl Connection {
     }
 
     /// Sends a request that has no response: a Produce with `acks=0`.
-    pub fn tell<Q: Api>(&mut self, request: &Q, timeout: Duration) -> Result<(), Error> {
+    pub fn send_without_response<Q: Api>(&mut self, request: &Q, timeout: Duration) -> Result<(), Error> {
         let version = self.version_for::<Q>()?;
         let in_flight = InFlight { key: Q::KEY, version, correlation_id: self.next_correlation_id };
         let frame = self.frame(&in_flight, request)?;
@@ -87,7 +87,7 @@ impl Connection {
         if version < theirs.min.max(ours.min) { Err(refusal) } else { Ok(version) }
     }
 
-    /// Like [`ask`](Self::ask), in exactly this version.
+    /// Like [`request`](Self::request), in exactly this version.
     pub(super) fn request_in_version<Q: Api>(
         &mut self,
         request: &Q,

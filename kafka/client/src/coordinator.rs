@@ -42,7 +42,7 @@ impl Client {
 
     fn find_coordinator(&mut self, kind: CoordinatorKind, key: &str) -> Result<i32, Error> {
         // Version 4 replaced the single key with a list (KIP-699).
-        let batched = self.home()?.version_for::<FindCoordinatorRequest<'_>>()? >= 4;
+        let batched = self.bootstrap_connection()?.version_for::<FindCoordinatorRequest<'_>>()? >= 4;
         let request = FindCoordinatorRequest {
             key: if batched { "".into() } else { key.into() },
             key_type: kind as i8,

@@ -128,7 +128,7 @@ impl Error {
     }
 
     /// The broker's error message without our context, as Kafka's tools print it.
-    pub fn words(&self) -> String {
+    pub fn broker_message(&self) -> String {
         match self {
             Error::Refused { code, message, .. } => escaped(message.as_deref().unwrap_or(code.message())),
             other => other.to_string(),

@@ -67,7 +67,7 @@ impl Failure {
     /// Clears the message, and keeps the exit code and hints. It is for errors that were already printed to standard
     /// output, as Kafka's tool does.
     #[must_use]
-    pub fn already_said(self) -> Self {
+    pub fn without_message(self) -> Self {
         Failure { message: String::new(), ..self }
     }
 
@@ -207,7 +207,7 @@ mod tests {
     fn the_message_precedes_the_hints() {
         let failure = Failure::not_found("topic `ordrs` does not exist").did_you_mean("ordrs", ["orders", "x"]);
         assert_eq!(reported(&failure), "error: topic `ordrs` does not exist\nhint: did you mean `orders`?\n");
-        assert_eq!(reported(&failure.already_said()), "hint: did you mean `orders`?\n");
+        assert_eq!(reported(&failure.without_message()), "hint: did you mean `orders`?\n");
 
         let no_authorizer = Error::refused(ErrorCode::SecurityDisabled, "ACLs");
         assert!(reported(&Failure::from(no_authorizer)).contains("authorizer.class.name"));

@@ -2,6 +2,9 @@
 
 #![allow(missing_docs, clippy::expect_used, clippy::should_implement_trait, reason = "test support")]
 
+#[doc(hidden)]
+pub use crate::compat::in_fake::*;
+
 use super::Address;
 use protocol::client::Incoming;
 use protocol::messages::api_versions::ApiVersion;
@@ -14,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A received request.
-pub struct Asked {
+pub struct ReceivedRequest {
     pub key: ApiKey,
     pub version: i16,
     correlation: i32,
@@ -22,7 +25,7 @@ pub struct Asked {
     body: usize,
 }
 
-impl Asked {
+impl ReceivedRequest {
     pub fn body(&self) -> Reader<'_> {
         Reader::new(&self.frame[self.body..])
     }
@@ -35,16 +38,16 @@ pub struct Peer {
 
 impl Peer {
     /// The next request, or `None` once the client has disconnected.
-    pub fn next(&mut self) -> Option<Asked> {
+    pub fn next(&mut self) -> Option<ReceivedRequest> {
         let frame = Incoming::default().read(&mut self.stream).ok()?;
         let mut reader = Reader::new(&frame);
         let header = RequestHeader::decode(&mut reader).expect("a header of ours");
         let key = ApiKey::try_from(header.api_key).expect("a key of ours");
         let (version, correlation, body) = (header.api_version, header.correlation_id, reader.position());
-        Some(Asked { key, version, correlation, frame, body })
+        Some(ReceivedRequest { key, version, correlation, frame, body })
     }
 
-    pub fn answer(&mut self, asked: &Asked, body: impl FnOnce(&mut Writer, i16)) {
+    pub fn answer(&mut self, asked: &ReceivedRequest, body: impl FnOnce(&mut Writer, i16)) {
         let mut writer = Writer::new();
         let start = writer.begin_frame();
         let header = ResponseHeader { correlation_id: asked.correlation };
@@ -63,7 +66,7 @@ impl Peer {
 pub fn serve(
     topic: &'static str,
     partitions: i32,
-    other: impl Fn(&mut Peer, &Asked) -> bool + Send + Sync + 'static,
+    other: impl Fn(&mut Peer, &ReceivedRequest) -> bool + Send + Sync + 'static,
 ) -> Address {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = Address::new("127.0.0.1", listener.local_addr().expect("bound").port());
@@ -90,7 +93,7 @@ pub fn serve(
 
 fn respond_to_bootstrap_request(
     peer: &mut Peer,
-    asked: &Asked,
+    asked: &ReceivedRequest,
     topic: &str,
     partitions: i32,
     port: i32,

@@ -28,6 +28,7 @@
 pub mod address;
 pub mod admin;
 mod cluster;
+mod compat;
 pub mod conditional;
 mod connect;
 mod connection;
@@ -65,18 +66,20 @@ mod versions;
 
 pub use address::Address;
 pub use cluster::{Broker, Cluster, Partition, Topic, TopicError, TopicPartition, Topics, grouped};
+#[doc(hidden)]
+pub use compat::in_root::*;
 pub use connection::Connection;
 pub use coordinator::CoordinatorKind;
 pub use error::{Cause, Error, Unreachable};
 pub use fetch::{FetchFrom, FetchLimits, Fetched, fetch_request};
 pub use leaders::PartitionResult;
-pub use nodes::{Endpoints, Hello, Nodes, Program};
-pub use offsets::{At, FoundOffset, Isolation};
+pub use nodes::{Endpoints, NodeInfo, Nodes, Program};
+pub use offsets::{FoundOffset, Isolation, OffsetSpec};
 pub use pipe::{Pipe, await_any};
 pub use produce::{ProduceTo, Produced, produce_request};
 pub use protocol::client::{Answer, Api};
-pub use settings::{Door, Notice, Settings, SettingsError, Way, read_file};
-pub use versions::{Served, api_versions_request};
+pub use settings::{Dialer, Notice, Settings, SettingsError, Transport, read_file};
+pub use versions::{SupportedVersions, api_versions_request};
 
 use crate::progress::Progress;
 use protocol::{ApiKey, ErrorCode};
@@ -90,7 +93,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Client {
     settings: Settings,
-    way: Way,
+    way: Transport,
     /// The open connections, by address.
     connections: HashMap<Address, Connection>,
     /// The address of the connection for requests that any broker can serve.
@@ -108,7 +111,7 @@ impl Client {
     /// # Errors
     /// [`Error::Unreachable`] with the cause for every address.
     pub fn connect(mut settings: Settings) -> Result<Client, Error> {
-        let own = || settings.protection().map(|protection| Way { protection, door: None });
+        let own = || settings.protection().map(|protection| Transport { protection, door: None });
         let way = settings.way.clone().map_or_else(own, Ok).map_err(|error| Error::Setup(error.into()))?;
         if let Some(brokers) = &settings.quic {
             settings.bootstrap = vec![quic::gateway_address(brokers, &settings)?];
@@ -200,15 +203,15 @@ impl Client {
     }
 
     /// Sends a request that has no response to one broker.
-    pub fn tell_broker<Q: Api>(&mut self, id: i32, request: &Q) -> Result<(), Error> {
+    pub fn send_without_response<Q: Api>(&mut self, id: i32, request: &Q) -> Result<(), Error> {
         let address = self.address_of(id)?;
         let timeout = self.settings.request_timeout;
-        self.connection(&address)?.tell(request, timeout).inspect_err(|_| self.disconnect(&address))
+        self.connection(&address)?.send_without_response(request, timeout).inspect_err(|_| self.disconnect(&address))
     }
 
     /// The connection that [`any`](Self::any) uses. If the last one was lost, connects to any bootstrap address or
     /// known broker.
-    pub fn home(&mut self) -> Result<&mut Connection, Error> {
+    pub fn bootstrap_connection(&mut self) -> Result<&mut Connection, Error> {
         if !self.connections.contains_key(&self.home) {
             let Settings { bootstrap, client_id, connect_timeout, .. } = &self.settings;
             let mut addresses = bootstrap.clone();
@@ -263,7 +266,7 @@ impl Client {
     ) -> Result<(), Error> {
         let address = match broker {
             Some(id) => self.address_of(id)?,
-            None => self.home()?.address().clone(),
+            None => self.bootstrap_connection()?.address().clone(),
         };
         let _progress = awaited
             .map(|api| Progress::begin(self.settings.signs, format!("waiting for {address} to respond to {api:?}")));
@@ -300,7 +303,7 @@ impl Client {
 
 /// Reports a connection attempt that needs an OAuth token, or whose timeout was raised. Otherwise the error comes soon
 /// enough.
-fn connect_progress(settings: &Settings, way: &Way, addresses: &[Address]) -> Option<Progress> {
+fn connect_progress(settings: &Settings, way: &Transport, addresses: &[Address]) -> Option<Progress> {
     let needs_token = way.protection.login.as_ref().is_some_and(|it| it.mechanism() == Mechanism::Bearer);
     (needs_token || settings.connect_timeout > Settings::default().connect_timeout).then(|| {
         let token = if needs_token { "an OAuth token and " } else { "" };

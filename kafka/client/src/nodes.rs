@@ -48,7 +48,7 @@ impl std::fmt::Display for Program {
 
 /// What a node reports about itself in ApiVersions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hello {
+pub struct NodeInfo {
     /// The software that it runs.
     pub program: Program,
     /// It responds to requests, but the cluster does not rely on it yet.
@@ -68,11 +68,11 @@ pub(crate) struct SelfReport {
 
 impl Client {
     /// Sends ApiVersions to the node at `address`, on a separate connection.
-    pub fn hello(&self, address: &Address) -> Result<Hello, Error> {
+    pub fn hello(&self, address: &Address) -> Result<NodeInfo, Error> {
         let request = crate::api_versions_request("ringlog");
-        let answer = self.open_connection(address)?.ask(&request, self.settings.connect_timeout)?;
+        let answer = self.open_connection(address)?.request(&request, self.settings.connect_timeout)?;
         let response = answer.read();
-        Ok(Hello {
+        Ok(NodeInfo {
             program: if response.ringlog == 0 { Program::Kafka } else { Program::Ringlog },
             is_joining: response.ringlog == 1,
             supported: response
@@ -104,7 +104,7 @@ impl Client {
 
     /// Lists the brokers or the controllers, depending on [`endpoints`](Self::endpoints).
     pub fn nodes(&mut self) -> Result<Nodes, Error> {
-        let knows_fenced = self.home()?.version_for::<DescribeClusterRequest>()? >= 2;
+        let knows_fenced = self.bootstrap_connection()?.version_for::<DescribeClusterRequest>()? >= 2;
         let answer = self.any(&DescribeClusterRequest {
             include_cluster_authorized_operations: false,
             endpoint_type: self.endpoints as i8,
@@ -157,7 +157,7 @@ impl Client {
         let (name, way) = (self.settings.client_id.as_str(), &self.way);
         let probe_with_reports = move |address: &Address| {
             let request = crate::api_versions_request(sickness::CLIENT_SOFTWARE_NAME);
-            let Ok(response) = connect::one(address, name, way, timeout)?.ask(&request, timeout) else {
+            let Ok(response) = connect::one(address, name, way, timeout)?.request(&request, timeout) else {
                 return Ok(SelfReport::default());
             };
             let response = response.read();

@@ -12,7 +12,7 @@ const DEBUGGING_REPLICA: i32 = -2;
 
 /// The offset to look up, like Kafka's `OffsetSpec`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum At {
+pub enum OffsetSpec {
     /// The offset after the last record that is visible to consumers.
     Latest,
     /// The log start offset.
@@ -29,41 +29,41 @@ pub enum At {
     Time(i64),
 }
 
-impl At {
+impl OffsetSpec {
     /// The value of the timestamp field in ListOffsets.
     pub fn code(self) -> i64 {
         match self {
-            At::Latest => -1,
-            At::Earliest => -2,
-            At::MaxTimestamp => -3,
-            At::EarliestLocal => -4,
-            At::LatestTiered => -5,
-            At::EarliestPendingUpload => -6,
-            At::Time(ms) => ms,
+            OffsetSpec::Latest => -1,
+            OffsetSpec::Earliest => -2,
+            OffsetSpec::MaxTimestamp => -3,
+            OffsetSpec::EarliestLocal => -4,
+            OffsetSpec::LatestTiered => -5,
+            OffsetSpec::EarliestPendingUpload => -6,
+            OffsetSpec::Time(ms) => ms,
         }
     }
 
     /// The first version of ListOffsets that supports this lookup.
     fn version_min(self) -> i16 {
         match self {
-            At::Latest | At::Earliest | At::Time(_) => 1,
-            At::MaxTimestamp => 7,
-            At::EarliestLocal => 8,
-            At::LatestTiered => 9,
-            At::EarliestPendingUpload => 11,
+            OffsetSpec::Latest | OffsetSpec::Earliest | OffsetSpec::Time(_) => 1,
+            OffsetSpec::MaxTimestamp => 7,
+            OffsetSpec::EarliestLocal => 8,
+            OffsetSpec::LatestTiered => 9,
+            OffsetSpec::EarliestPendingUpload => 11,
         }
     }
 
     /// The inverse of [`code`](Self::code).
-    pub fn from_code(code: i64) -> Option<At> {
+    pub fn from_code(code: i64) -> Option<OffsetSpec> {
         Some(match code {
-            -1 => At::Latest,
-            -2 => At::Earliest,
-            -3 => At::MaxTimestamp,
-            -4 => At::EarliestLocal,
-            -5 => At::LatestTiered,
-            -6 => At::EarliestPendingUpload,
-            ms if ms >= 0 => At::Time(ms),
+            -1 => OffsetSpec::Latest,
+            -2 => OffsetSpec::Earliest,
+            -3 => OffsetSpec::MaxTimestamp,
+            -4 => OffsetSpec::EarliestLocal,
+            -5 => OffsetSpec::LatestTiered,
+            -6 => OffsetSpec::EarliestPendingUpload,
+            ms if ms >= 0 => OffsetSpec::Time(ms),
             _ => return None,
         })
     }
@@ -90,7 +90,7 @@ impl Client {
     pub fn list_offsets(
         &mut self,
         cluster: &Cluster,
-        wanted: &[(&str, i32, At)],
+        wanted: &[(&str, i32, OffsetSpec)],
         isolation: Isolation,
     ) -> Result<Vec<FoundOffset>, Error> {
         self.check_version_supports(wanted)?;
@@ -106,7 +106,7 @@ impl Client {
         &mut self,
         cluster: &Cluster,
         partitions: &[(&str, i32)],
-        at: At,
+        at: OffsetSpec,
         isolation: Isolation,
     ) -> Result<BTreeMap<(String, i32), i64>, Error> {
         let wanted = Vec::from_iter(partitions.iter().map(|&(topic, partition)| (topic, partition, at)));
@@ -115,14 +115,14 @@ impl Client {
     }
 
     /// Fails if the broker is too old for one of the lookups, because it would treat the special code as a timestamp.
-    fn check_version_supports(&mut self, wanted: &[(&str, i32, At)]) -> Result<(), Error> {
+    fn check_version_supports(&mut self, wanted: &[(&str, i32, OffsetSpec)]) -> Result<(), Error> {
         let needed = wanted.iter().map(|(_, _, at)| at.version_min()).max().unwrap_or(1);
-        let home = self.home()?;
+        let home = self.bootstrap_connection()?;
         if home.version_for::<ListOffsetsRequest<'_>>()? >= needed {
             return Ok(());
         }
         let ours = VersionRange::new(needed, ListOffsetsRequest::VERSIONS.max);
-        let theirs = home.served().range(ListOffsetsRequest::KEY);
+        let theirs = home.supported_versions().range(ListOffsetsRequest::KEY);
         Err(Error::NotServed { address: home.address().clone(), api: ListOffsetsRequest::KEY, ours, theirs })
     }
 }
@@ -130,7 +130,7 @@ impl Client {
 fn request_offsets(
     client: &mut Client,
     leader: i32,
-    wanted: &[(&str, i32, At)],
+    wanted: &[(&str, i32, OffsetSpec)],
     isolation: Isolation,
 ) -> Result<Vec<FoundOffset>, Error> {
     let rows = wanted.iter().map(|&(topic, partition_index, at)| {
@@ -166,8 +166,8 @@ mod tests {
     #[test]
     fn timestamp_codes_round_trip() {
         for code in -6..3 {
-            assert_eq!(At::from_code(code).unwrap().code(), code);
+            assert_eq!(OffsetSpec::from_code(code).unwrap().code(), code);
         }
-        assert_eq!(At::from_code(-7), None);
+        assert_eq!(OffsetSpec::from_code(-7), None);
     }
 }

@@ -120,7 +120,7 @@ impl<Q: Api> Pipe<Q> {
     }
 
     /// The number of requests in flight.
-    pub fn asked(&self) -> usize {
+    pub fn in_flight_count(&self) -> usize {
         self.pending.len()
     }
 

@@ -1,6 +1,8 @@
 //! Progress reports on standard error, for operations that take longer than two seconds. A terminal gets one line that
 //! is updated in place. Other outputs get a new line periodically.
 
+#[doc(hidden)]
+pub use crate::compat::in_progress::*;
 pub use crate::text::counted;
 
 use crate::text::escaped_message;
@@ -13,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// How progress is reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Signs {
+pub enum ProgressMode {
     /// Not at all.
     #[default]
     None,
@@ -65,13 +67,13 @@ impl Shared {
 
 impl Progress {
     /// Starts reporting. `what` is shown before the elapsed time, for example `waiting for a response`.
-    pub fn begin(signs: Signs, what: impl Into<String>) -> Self {
+    pub fn begin(progress_mode: ProgressMode, what: impl Into<String>) -> Self {
         let shared = Arc::new(Shared::default());
         shared.lock().what = what.into();
-        let on_terminal = signs == Signs::Terminal;
+        let on_terminal = progress_mode == ProgressMode::Terminal;
         let line =
             Line { started_at: Instant::now(), on_terminal, initial_delay: INITIAL_DELAY, is_foreground, row: &ROW };
-        let thread = (signs != Signs::None).then(|| {
+        let thread = (progress_mode != ProgressMode::None).then(|| {
             let thread_shared = Arc::clone(&shared);
             std::thread::spawn(move || line.run(&thread_shared, &mut std::io::stderr()))
         });
@@ -84,7 +86,7 @@ impl Progress {
     }
 
     /// Replaces the text before the elapsed time.
-    pub fn say(&self, what: String) {
+    pub fn set_message(&self, what: String) {
         self.shared.lock().what = what;
     }
 }

@@ -1,6 +1,9 @@
 //! Reaches brokers over QUIC (`quic://HOST:PORT`). This client speaks only TCP, so the program that embeds it must
 //! provide an in-process gateway.
 
+#[doc(hidden)]
+pub use crate::compat::in_quic::*;
+
 use super::address::Address;
 use super::error::Error;
 use super::settings::Settings;
@@ -47,7 +50,7 @@ impl Drop for Gateways {
 }
 
 /// Registers how the clients of this process start gateways. Only the first call has an effect.
-pub fn reach_by(start: Start) -> Gateways {
+pub fn register_gateway(start: Start) -> Gateways {
     let _ = START.set(start);
     Gateways(())
 }
@@ -130,15 +133,15 @@ mod tests {
     #[test]
     fn the_gateway_gets_the_list_as_it_was_given() {
         let mut settings = Settings::default();
-        settings.lead_to("quic://a:1#sha256:00").unwrap();
+        settings.set_bootstrap("quic://a:1#sha256:00").unwrap();
         assert!(settings.bootstrap.is_empty());
         let failure = |settings| Failure::from(Client::connect(settings).unwrap_err());
         assert!(failure(settings.clone()).message.contains("without QUIC"));
-        let _gateways = reach_by(|list, _| Err(Failure::new(Exit::Unreachable, format!("{list} is far away"))));
+        let _gateways = register_gateway(|list, _| Err(Failure::new(Exit::Unreachable, format!("{list} is far away"))));
         let failure = failure(settings.clone());
         assert_eq!((failure.exit, &*failure.message), (Exit::Unreachable, "quic://a:1#sha256:00 is far away"));
         // A later bootstrap list replaces the earlier one.
-        settings.lead_to("a:1").unwrap();
+        settings.set_bootstrap("a:1").unwrap();
         assert_eq!((settings.bootstrap, settings.quic), (vec![Address::new("a", 1)], None));
     }
 }

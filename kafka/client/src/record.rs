@@ -1,12 +1,15 @@
 //! Records as the consumer returns them and as the producer takes them.
 
+#[doc(hidden)]
+pub use crate::compat::in_record::*;
+
 use protocol::batch::Header;
 use std::borrow::Cow;
 
 /// A consumed record. It borrows from its fetch response, so that its key and value are not copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "a record has Kafka's fields")]
-pub struct Consumed<'a> {
+pub struct ConsumerRecord<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub offset: i64,
@@ -19,7 +22,7 @@ pub struct Consumed<'a> {
     pub headers: Headers<'a>,
 }
 
-impl Consumed<'_> {
+impl ConsumerRecord<'_> {
     /// Kafka's name for the timestamp type.
     pub fn timestamp_type(&self) -> &'static str {
         if self.is_append_time { "LogAppendTime" } else { "CreateTime" }
@@ -27,13 +30,13 @@ impl Consumed<'_> {
 }
 
 /// Names and values of headers.
-pub type Headers<'a> = Vec<TypedHeader<'a>>;
+pub type Headers<'a> = Vec<ProducerHeader<'a>>;
 /// One header's name and value.
-pub type TypedHeader<'a> = (Cow<'a, str>, Option<Cow<'a, [u8]>>);
+pub type ProducerHeader<'a> = (Cow<'a, str>, Option<Cow<'a, [u8]>>);
 
 /// A record to produce. It borrows its contents, so that it costs no allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Typed<'a> {
+pub struct ProducerRecord<'a> {
     /// Its key.
     pub key: Option<Cow<'a, [u8]>>,
     /// Its value; none is a tombstone.
@@ -47,7 +50,7 @@ const RECORD_OVERHEAD_BYTES: usize = 21;
 /// The corresponding bound for the two lengths of a header.
 const HEADER_OVERHEAD_BYTES: usize = 10;
 
-impl Typed<'_> {
+impl ProducerRecord<'_> {
     /// An estimate of the record's size in a batch.
     pub fn size_bytes(&self) -> usize {
         let len = |bytes: &Option<Cow<'_, [u8]>>| bytes.as_ref().map_or(0, |bytes| bytes.len());

@@ -49,7 +49,7 @@ impl Client {
                 Err(error) if self.is_interrupted(started_at) => return Err(error),
                 Err(error) if self.should_retry(&error, started_at) && Instant::now() + backoff < deadline => {
                     let progress = progress.get_or_insert_with(|| Progress::begin(self.settings().signs, ""));
-                    progress.say(format!("{error}; trying again"));
+                    progress.set_message(format!("{error}; trying again"));
                     std::thread::sleep(backoff);
                     backoff = (backoff * 2).min(BACKOFF_MAX);
                     // If the refresh fails, the next attempt reports a more specific error.

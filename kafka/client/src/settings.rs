@@ -3,7 +3,7 @@
 
 use super::address::{self, Address, AddressError};
 use super::quic;
-use crate::progress::Signs;
+use crate::progress::ProgressMode;
 use crate::properties::{self, Entry, SyntaxError};
 use protocol::btree::CollectBTree;
 use security::client::Protection;
@@ -34,26 +34,26 @@ pub struct Settings {
     /// How long a request may take, retries included.
     pub request_timeout: Duration,
     /// Where slow requests are reported.
-    pub signs: Signs,
+    pub signs: ProgressMode,
     /// Overrides the TLS and SASL properties.
-    pub way: Option<Way>,
+    pub way: Option<Transport>,
 }
 
 /// How connections are opened and secured.
 #[derive(Clone, Default)]
-pub struct Way {
+pub struct Transport {
     /// The TLS configuration and SASL credentials.
     pub protection: Protection,
     /// Connects to the broker in this process. If set, it is used for every address.
-    pub door: Option<Door>,
+    pub door: Option<Dialer>,
 }
 
 /// Opens a connection.
-pub type Door = Arc<dyn Fn() -> std::io::Result<std::net::TcpStream> + Send + Sync>;
+pub type Dialer = Arc<dyn Fn() -> std::io::Result<std::net::TcpStream> + Send + Sync>;
 
-impl fmt::Debug for Way {
+impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Way")
+        f.write_str("Transport")
     }
 }
 
@@ -68,7 +68,7 @@ impl Default for Settings {
             client_id: "ringlog".to_owned(),
             connect_timeout: Duration::from_secs(3),
             request_timeout: Duration::from_secs(30),
-            signs: Signs::None,
+            signs: ProgressMode::None,
             way: None,
         }
     }
@@ -161,7 +161,7 @@ impl Settings {
     }
 
     /// Sets the bootstrap list, for TCP or QUIC. QUIC addresses are validated only when connecting.
-    pub fn lead_to(&mut self, list: &str) -> Result<(), AddressError> {
+    pub fn set_bootstrap(&mut self, list: &str) -> Result<(), AddressError> {
         let is_quic = quic::is_quic_list(list);
         self.bootstrap = if is_quic { Vec::new() } else { address::parse_list(list)? };
         self.quic = is_quic.then(|| list.to_owned());
@@ -171,7 +171,7 @@ impl Settings {
     /// Applies one entry. Returns false if its key has no effect.
     fn apply_entry(&mut self, entry: &Entry) -> Result<bool, SettingsError> {
         match entry.key.as_str() {
-            "bootstrap.servers" => self.lead_to(&entry.value)?,
+            "bootstrap.servers" => self.set_bootstrap(&entry.value)?,
             "client.id" => self.client_id = entry.value.clone(),
             "request.timeout.ms" => self.request_timeout = millis(entry)?,
             // Kafka has a timeout per request and one per call. This client has only one, and uses the longer.

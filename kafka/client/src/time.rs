@@ -1,5 +1,8 @@
 //! Parses timestamps and durations in the formats of Kafka's `--to-datetime` and `--by-duration`.
 
+#[doc(hidden)]
+pub use crate::compat::in_time::*;
+
 use std::time::{SystemTime, UNIX_EPOCH};
 use thiserror::Error;
 
@@ -16,11 +19,11 @@ pub enum TimeError {
 }
 
 /// Parses `YYYY-MM-DDThh:mm[:ss[.sss]][Z|±hh[[:]mm]]` into Unix milliseconds. The default zone is UTC, as in Kafka.
-pub fn moment(text: &str) -> Result<i64, TimeError> {
-    parse_timestamp(text.trim()).ok_or_else(|| TimeError::Moment { got: text.to_owned() })
+pub fn parse_timestamp(text: &str) -> Result<i64, TimeError> {
+    timestamp_ms(text.trim()).ok_or_else(|| TimeError::Moment { got: text.to_owned() })
 }
 
-/// Formats a timestamp in UTC, to the second, in a form that [`moment`] parses.
+/// Formats a timestamp in UTC, to the second, in a form that [`parse_timestamp`] parses.
 pub fn text(ms: i64) -> String {
     const DAY: i64 = 86_400;
     let (days, second) = (ms.div_euclid(1000).div_euclid(DAY), ms.div_euclid(1000).rem_euclid(DAY));
@@ -35,7 +38,7 @@ pub fn text(ms: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
-fn parse_timestamp(text: &str) -> Option<i64> {
+fn timestamp_ms(text: &str) -> Option<i64> {
     let (date, rest) = text.split_once('T')?;
     let mut date = date.splitn(3, '-').map(digits);
     let (year, month, day) = (date.next()??, date.next()??, date.next()??);
@@ -160,9 +163,9 @@ pub fn now_ms() -> i64 {
 
 /// Parses a timestamp, or a relative time if it begins with a dash, into Unix milliseconds. Besides Kafka's formats, it
 /// accepts `2024-01-01` for the start of that day, and `-1h` for an hour ago.
-pub fn moment_or_ago(text: &str) -> Result<i64, TimeError> {
+pub fn parse_timestamp_or_ago(text: &str) -> Result<i64, TimeError> {
     let Some(ago) = text.strip_prefix('-') else {
-        return moment(text).or_else(|error| moment(&format!("{text}T00:00")).map_err(|_| error));
+        return parse_timestamp(text).or_else(|error| parse_timestamp(&format!("{text}T00:00")).map_err(|_| error));
     };
     before_now(ago)
 }
@@ -192,7 +195,7 @@ mod tests {
             ("bogus", None),
             ("2026-11-26T25:00:00", None),
         ] {
-            assert_eq!(moment(text).ok(), expect, "{text}");
+            assert_eq!(parse_timestamp(text).ok(), expect, "{text}");
         }
     }
 
@@ -200,7 +203,7 @@ mod tests {
     fn formatted_timestamps_round_trip() {
         assert_eq!(text(1_795_658_898_250), "2026-11-26T02:08:18Z");
         for at in [0, 951_782_400, 951_868_799, 1_709_164_800, 1_735_689_599, 4_102_444_800, 68_256_000] {
-            assert_eq!(moment(&text(at * 1000)), Ok(at * 1000), "{}", text(at * 1000));
+            assert_eq!(parse_timestamp(&text(at * 1000)), Ok(at * 1000), "{}", text(at * 1000));
         }
     }
 
@@ -240,13 +243,13 @@ mod tests {
 
     #[test]
     fn dates_and_relative_times_are_accepted() {
-        assert_eq!(moment_or_ago("2024-01-01"), Ok(1_704_067_200_000));
-        assert_eq!(moment_or_ago("2024-01-01T00:00:00.000"), Ok(1_704_067_200_000));
+        assert_eq!(parse_timestamp_or_ago("2024-01-01"), Ok(1_704_067_200_000));
+        assert_eq!(parse_timestamp_or_ago("2024-01-01T00:00:00.000"), Ok(1_704_067_200_000));
         for hour in ["-1h", "-PT1H", "-60m"] {
-            let moment = moment_or_ago(hour).expect(hour);
+            let moment = parse_timestamp_or_ago(hour).expect(hour);
             let ago = now_ms() - moment;
             assert!((3_600_000..3_660_000).contains(&ago), "{hour}: {ago}");
         }
-        assert!(["", "-", "-1x", "2024-13-01", "soon"].iter().all(|text| moment_or_ago(text).is_err()));
+        assert!(["", "-", "-1x", "2024-13-01", "soon"].iter().all(|text| parse_timestamp_or_ago(text).is_err()));
     }
 }

@@ -8,17 +8,17 @@ use std::collections::HashMap;
 
 /// The versions of each API that a broker serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Served {
+pub struct SupportedVersions {
     ranges: HashMap<i16, VersionRange>,
 }
 
-impl Served {
+impl SupportedVersions {
     /// Reads an ApiVersions response.
     pub fn new(answer: &ApiVersionsResponse<'_>) -> Self {
         let row = |row: &protocol::messages::api_versions::ApiVersion| {
             (row.api_key, VersionRange::new(row.min_version, row.max_version))
         };
-        Served { ranges: answer.api_keys.iter().map(row).collect() }
+        SupportedVersions { ranges: answer.api_keys.iter().map(row).collect() }
     }
 
     /// The versions of one API.

@@ -8,7 +8,7 @@ use client::admin::groups;
 use client::admin::topics::change::{self, NewTopic};
 use client::conditional::{Appended, Leader, MARKER_SETTING, append_at};
 use client::consumer::each_record;
-use client::{At, Client, Error, FetchFrom, FetchLimits, Fetched, Isolation, Topics};
+use client::{Client, Error, FetchFrom, FetchLimits, Fetched, Isolation, OffsetSpec, Topics};
 use protocol::messages::MetadataRequest;
 use protocol::messages::metadata::MetadataRequestTopic;
 use protocol::{ErrorCode, Uuid};
@@ -104,7 +104,7 @@ impl Log for KafkaLog {
         let fetched = self.run(|client| fetch(client, leader, from, PEER_TIMEOUT, FETCH_BYTES))?;
         if fetched.error.as_ref().and_then(Error::code) == Some(ErrorCode::OffsetOutOfRange) {
             // Another registry's topic may have had retention.
-            let start = self.run(|client| offset(client, At::Earliest))?;
+            let start = self.run(|client| offset(client, OffsetSpec::Earliest))?;
             if start > from {
                 return Ok(start);
             }
@@ -193,7 +193,7 @@ fn confirmed_end(client: &mut Client) -> Result<Option<End>, Error> {
 
     let leader = cluster.leader(TOPIC, 0)?;
     let own = leadership(client, leader)?.filter(|it| it.leader == leader).ok_or_else(stale)?;
-    let rows = client.list_offsets(&cluster, &[(TOPIC, 0, At::Latest)], Isolation::ReadUncommitted)?;
+    let rows = client.list_offsets(&cluster, &[(TOPIC, 0, OffsetSpec::Latest)], Isolation::ReadUncommitted)?;
     let (offset, _) = rows.into_iter().next().ok_or_else(stale)?.result?;
 
     let mut needed = own.isr.len() / 2;
@@ -227,7 +227,7 @@ fn leadership(client: &mut Client, broker: i32) -> Result<Option<Leadership>, Er
     }))
 }
 
-fn offset(client: &mut Client, at: At) -> Result<i64, Error> {
+fn offset(client: &mut Client, at: OffsetSpec) -> Result<i64, Error> {
     let cluster = client.metadata(Topics::Named(&[TOPIC]))?;
     let offsets = client.offsets(&cluster, &[(TOPIC, 0)], at, Isolation::ReadUncommitted)?;
     Ok(offsets.into_values().next().unwrap_or(0))

@@ -284,7 +284,7 @@ impl Actor {
     pub(crate) async fn receive<Q: Api>(&mut self) -> Checked<Option<Answer<Q>>> {
         let Some((in_flight, frame)) = self.receive_frame().await? else { return Ok(None) };
         self.last_api = in_flight.key.name();
-        let malformed = |error| Violation::Answer { who: self.name.clone(), what: self.last_api, error };
+        let malformed = |error| Violation::MalformedResponse { who: self.name.clone(), what: self.last_api, error };
         Ok(Some(wire::decode(&in_flight, frame).map_err(|error| malformed(error.to_string()))?))
     }
 

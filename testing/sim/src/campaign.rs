@@ -19,7 +19,7 @@ const LOGS_EVERY: u64 = 5;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
     /// One node.
-    Cluster,
+    SingleNode,
     /// One shard's logs.
     Logs,
     /// Several nodes.
@@ -39,7 +39,7 @@ impl Level {
     pub fn plan(self, seed: u64) -> Option<Plan> {
         match self {
             Level::Logs => None,
-            Level::Cluster => Some(Plan::of_one_node(seed)),
+            Level::SingleNode => Some(Plan::of_one_node(seed)),
             Level::Nodes => Some(Plan::draw(seed)),
             Level::Garbled => Some(Plan { is_garbled: true, ..Plan::draw(seed) }),
             Level::Regions => Some(Plan::of_regions(seed)),
@@ -51,7 +51,7 @@ impl Level {
 
 /// What a finished run adds to a campaign.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Done {
+pub struct RunStats {
     /// Virtual time.
     pub time: Duration,
     /// Real time.
@@ -68,7 +68,7 @@ pub struct Done {
 
 /// A failure of a run.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct RunFailure {
     /// The kind of invariant that was violated.
     pub kind: String,
     /// When, in virtual time.
@@ -79,25 +79,25 @@ pub struct Found {
 
 /// The statistics of a campaign.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct CampaignStats {
     /// Seeds that were run.
     pub runs: u64,
     /// The totals of all runs with nodes.
-    pub sum: Done,
+    pub sum: RunStats,
     /// The totals of all runs at [`Level::Logs`].
-    pub logs: Done,
+    pub logs: RunStats,
     /// The seeds that failed.
-    pub failed: Vec<(Level, u64, Found)>,
+    pub failed: Vec<(Level, u64, RunFailure)>,
     /// The trace hash of each seed that passed.
     pub traces: BTreeMap<u64, u64>,
 }
 
 /// Runs a seed. `seconds` overrides the duration of its plan. A panic in a node is reported as a failure.
-pub fn caught(level: Level, seed: u64, seconds: Option<u64>) -> Result<Done, Found> {
+pub fn run_seed(level: Level, seed: u64, seconds: Option<u64>) -> Result<RunStats, RunFailure> {
     match level.plan(seed) {
-        Some(drawn) => caught_nodes(&Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn }),
+        Some(drawn) => run_guarded(&Plan { seconds: seconds.unwrap_or(drawn.seconds), ..drawn }),
         None => guarded(|| {
-            let found = |finding: Box<logs::Finding>| Found {
+            let found = |finding: Box<logs::Finding>| RunFailure {
                 kind: "Logs".to_owned(),
                 at: Duration::ZERO,
                 text: finding.to_string(),
@@ -105,29 +105,29 @@ pub fn caught(level: Level, seed: u64, seconds: Option<u64>) -> Result<Done, Fou
             logs::run_adopted(seed).map_err(found)?;
             let summary = logs::run_drawn(seed, logs::STEPS_DEFAULT, |_| ()).map_err(found)?;
             let logs::Summary { time, crashes, ops, trace, .. } = summary;
-            Ok(Done { time, crashes, ops, trace, ..Done::default() })
+            Ok(RunStats { time, crashes, ops, trace, ..RunStats::default() })
         }),
     }
 }
 
 /// Runs a plan, and returns what a campaign counts of it.
-pub fn run(plan: &Plan) -> Result<Done, Found> {
-    let found = |it: Box<Finding>| Found { kind: it.violation.kind(), at: it.at, text: it.to_string() };
+pub fn run(plan: &Plan) -> Result<RunStats, RunFailure> {
+    let found = |it: Box<Finding>| RunFailure { kind: it.violation.kind(), at: it.at, text: it.to_string() };
     let Summary { time, kills, power_cuts, answers, faults, trace, .. } = simulate(plan, &mut |_| ()).map_err(found)?;
-    Ok(Done { time, crashes: kills + power_cuts, ops: answers, faults, trace, ..Done::default() })
+    Ok(RunStats { time, crashes: kills + power_cuts, ops: answers, faults, trace, ..RunStats::default() })
 }
 
-/// As [`run`], and a panic is a finding.
-pub fn caught_nodes(plan: &Plan) -> Result<Done, Found> {
+/// Like [`run`], but reports a panic as a failure.
+pub fn run_guarded(plan: &Plan) -> Result<RunStats, RunFailure> {
     guarded(|| run(plan))
 }
 
-pub(crate) fn guarded(run: impl FnOnce() -> Result<Done, Found>) -> Result<Done, Found> {
+pub(crate) fn guarded(run: impl FnOnce() -> Result<RunStats, RunFailure>) -> Result<RunStats, RunFailure> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default();
         let violation = Violation::Panic(text);
-        Err(Found { kind: violation.kind(), at: Duration::ZERO, text: violation.to_string() })
+        Err(RunFailure { kind: violation.kind(), at: Duration::ZERO, text: violation.to_string() })
     })
 }
 
@@ -144,18 +144,18 @@ pub struct Campaign {
     pub twice: bool,
     /// Overrides the virtual seconds of each plan until its faults stop.
     pub seconds: Option<u64>,
-    /// The level of all seeds. With `None`, they are divided between [`Level::Cluster`] and [`Level::Logs`].
+    /// The level of all seeds. With `None`, they are divided between [`Level::SingleNode`] and [`Level::Logs`].
     pub level: Option<Level>,
     /// Seeds whose cluster has a different number of nodes are skipped.
     pub size: Option<usize>,
 }
 
 /// Runs seeds until the range is exhausted or the time is up.
-pub fn campaign(plan: &Campaign, report: &(dyn Fn(&str) + Sync)) -> Tally {
+pub fn campaign(plan: &Campaign, report: &(dyn Fn(&str) + Sync)) -> CampaignStats {
     let Campaign { seeds, time, threads, twice, seconds, level, size } = plan.clone();
     let began = Instant::now();
     let next = AtomicU64::new(seeds.start);
-    let tally = Mutex::new(Tally::default());
+    let tally = Mutex::new(CampaignStats::default());
     let work = || {
         while began.elapsed() < time {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -164,9 +164,9 @@ pub fn campaign(plan: &Campaign, report: &(dyn Fn(&str) + Sync)) -> Tally {
             } else if size.is_some_and(|size| size != Plan::draw(seed).nodes) {
                 continue;
             }
-            let level = level.unwrap_or(if seed.is_multiple_of(LOGS_EVERY) { Level::Logs } else { Level::Cluster });
+            let level = level.unwrap_or(if seed.is_multiple_of(LOGS_EVERY) { Level::Logs } else { Level::SingleNode });
             let start = Instant::now();
-            let mut outcome = caught(level, seed, seconds).map(|done| Done { real: start.elapsed(), ..done });
+            let mut outcome = run_seed(level, seed, seconds).map(|done| RunStats { real: start.elapsed(), ..done });
             if twice && let Ok(once) = &outcome {
                 outcome = repeat(level, seed, seconds, once);
             }
@@ -187,19 +187,19 @@ pub fn campaign(plan: &Campaign, report: &(dyn Fn(&str) + Sync)) -> Tally {
 }
 
 /// Runs a seed again, and checks that the result is identical.
-fn repeat(level: Level, seed: u64, seconds: Option<u64>, once: &Done) -> Result<Done, Found> {
-    let again = Done { real: once.real, ..caught(level, seed, seconds)? };
+fn repeat(level: Level, seed: u64, seconds: Option<u64>, once: &RunStats) -> Result<RunStats, RunFailure> {
+    let again = RunStats { real: once.real, ..run_seed(level, seed, seconds)? };
     if again == *once {
         return Ok(again);
     }
     let violation = Violation::Nondeterministic(once.trace, again.trace);
-    Err(Found { kind: violation.kind(), at: again.time, text: format!("seed {seed}: {violation}") })
+    Err(RunFailure { kind: violation.kind(), at: again.time, text: format!("seed {seed}: {violation}") })
 }
 
 /// The command line that reproduces a seed.
 pub fn command(level: Level, seed: u64) -> String {
     let level = match level {
-        Level::Cluster => "",
+        Level::SingleNode => "",
         Level::Logs => " --logs",
         Level::Nodes => " --nodes",
         Level::Garbled => " --nodes --garbled",
@@ -210,8 +210,8 @@ pub fn command(level: Level, seed: u64) -> String {
     format!("cargo run --release -p sim -- --seed {seed}{level} --trace")
 }
 
-impl Tally {
-    fn add(&mut self, level: Level, seed: u64, outcome: Result<Done, Found>) {
+impl CampaignStats {
+    fn add(&mut self, level: Level, seed: u64, outcome: Result<RunStats, RunFailure>) {
         self.runs += 1;
         match outcome {
             Err(found) => self.failed.push((level, seed, found)),
@@ -230,7 +230,7 @@ impl Tally {
     }
 }
 
-impl fmt::Display for Found {
+impl fmt::Display for RunFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
@@ -247,9 +247,9 @@ const REDUCTIONS: [(&str, Reduction); 3] = [
 
 /// Shrinks a failing plan while it still fails in the same way: first by one feature at a time, then by clients, shards
 /// and time. Each attempt is a full run. Returns the smallest plan that failed.
-pub fn minimize(plan: &Plan, report: &dyn Fn(&str)) -> Option<(Plan, Found)> {
-    let mut best = (plan.clone(), caught_nodes(plan).err()?);
-    let attempt = |best: &mut (Plan, Found), smaller: Plan, what: &str| match caught_nodes(&smaller) {
+pub fn minimize(plan: &Plan, report: &dyn Fn(&str)) -> Option<(Plan, RunFailure)> {
+    let mut best = (plan.clone(), run_guarded(plan).err()?);
+    let attempt = |best: &mut (Plan, RunFailure), smaller: Plan, what: &str| match run_guarded(&smaller) {
         Err(again) if again.kind == best.1.kind => {
             report(&format!("{what}: {again}"));
             *best = (smaller, again);

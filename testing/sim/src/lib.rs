@@ -32,6 +32,6 @@ mod scenarios;
 mod scene;
 mod story;
 
-pub use checks::{BatchKey, Place, Violation};
+pub use checks::{BatchKey, TopicPartition, Violation};
 pub use plan::{Feature, Links, Plan};
 pub use run::{Finding, Summary, print_events, simulate};

@@ -2,7 +2,7 @@
 
 use clap::error::ErrorKind;
 use clap::{ArgGroup, CommandFactory, Parser};
-use sim::campaign::{Campaign, Level, Tally, campaign, caught_nodes, command, minimize, run};
+use sim::campaign::{Campaign, CampaignStats, Level, campaign, command, minimize, run, run_guarded};
 use sim::planted::{self, PLANTED};
 use sim::{Feature, Links, Plan, logs, print_events, reach, simulate};
 use std::num::NonZero;
@@ -120,7 +120,7 @@ fn level(options: &Options) -> Level {
         Options { tiered: true, nodes: true, .. } => Level::TieredNodes,
         Options { tiered: true, .. } => Level::Tiered,
         Options { nodes: true, .. } => Level::Nodes,
-        _ => Level::Cluster,
+        _ => Level::SingleNode,
     }
 }
 
@@ -167,7 +167,7 @@ fn twice(plan: &Plan) -> bool {
     let Ok(once) = simulate(plan, &mut |_| ()).inspect_err(|finding| println!("{finding}")) else { return false };
     let real = began.elapsed();
 
-    let again = tracing::subscriber::with_default(NoSubscriber::new(), || caught_nodes(plan));
+    let again = tracing::subscriber::with_default(NoSubscriber::new(), || run_guarded(plan));
     let is_same = again.as_ref().is_ok_and(|again| again.trace == once.trace);
     if is_same {
         println!("{once:#?}\n{:.0} x real time", once.time.as_secs_f64() / real.as_secs_f64());
@@ -234,7 +234,7 @@ fn run_campaign(options: &Options) -> bool {
     tally.failed.is_empty() && written
 }
 
-fn traces(tally: &Tally) -> String {
+fn traces(tally: &CampaignStats) -> String {
     tally.traces.iter().map(|(seed, trace)| format!("{seed} {trace:016x}\n")).collect()
 }
 
@@ -246,8 +246,8 @@ fn cpu_time() -> Option<Duration> {
     Some(Duration::from_millis(10 * ticks.sum::<Option<u64>>()?))
 }
 
-fn report(tally: &Tally, cpu_time_used: Duration) {
-    let Tally { runs, sum, logs, failed, .. } = tally;
+fn report(tally: &CampaignStats, cpu_time_used: Duration) {
+    let CampaignStats { runs, sum, logs, failed, .. } = tally;
     let hours = |time: Duration| time.as_secs_f64() / 3600.0;
     println!(
         "{runs} seeds in {:.2} core-hours: {:.2} simulated hours of clusters with {} crashes, {:.1} of logs alone with {}",

@@ -133,7 +133,7 @@ impl Plan {
     /// Whether a node, a link or the bucket may fail or be slow.
     pub(crate) fn has_faults(&self) -> bool {
         use Feature::*;
-        self.features.iter().any(|it| *it >= Kill || [FlakyBucket, BucketOutage, DiskDamage, Hands].contains(it))
+        self.features.iter().any(|it| *it >= Kill || [FlakyBucket, BucketOutage, DiskDamage, ManualEdits].contains(it))
     }
 
     /// Whether a wall clock may jump or drift.

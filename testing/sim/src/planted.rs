@@ -4,7 +4,7 @@
 //! This shows that a campaign without findings means something. Each bug is tested with its script, if it has one, and
 //! then with seeds until one of them detects it.
 
-use crate::campaign::{Done, Found, Level, caught, caught_nodes, guarded};
+use crate::campaign::{Level, RunFailure, RunStats, guarded, run_guarded, run_seed};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
 use crate::scenarios::{directories, groups, histories, recovery, restore, retention, tiering, transactions};
@@ -34,7 +34,7 @@ const BUGS: &[(&str, &[Feature])] = {
         ("engine: trust a stale recycled block", &[]),
         ("engine: start a read one index entry late", &[]),
         ("engine: skip a batch that does not fit", &[]),
-        ("engine: truncate corruption like a torn tail", &[Restart, Rot, Hands]),
+        ("engine: truncate corruption like a torn tail", &[Restart, BitRot, ManualEdits]),
         ("engine: ignore a failed write", &[DiskErrors, Kill]),
         ("engine: ignore a failed flush", &[DiskErrors, PowerCut]),
         ("engine: treat a failed flush as a full disk", &[DiskErrors, PowerCut]),
@@ -47,8 +47,8 @@ const BUGS: &[(&str, &[Feature])] = {
         ("engine: forget the creations in the journal", &[]),
         ("engine: remove the journal before its segments are flushed", &[]),
         ("engine: retention deletes one segment too many", &[]),
-        ("engine: leave a moved log unflushed in its new directory", &[Folders, PowerCut]),
-        ("engine: append while a log switches directories", &[Folders, Restart]),
+        ("engine: leave a moved log unflushed in its new directory", &[LogDirMoves, PowerCut]),
+        ("engine: append while a log switches directories", &[LogDirMoves, Restart]),
         ("engine: compaction removes the newest record of a key", &[Compaction]),
         ("engine: compaction drops tombstones at once", &[Compaction]),
         ("engine: compaction indexes aborted records", &[Compaction, Transactions]),
@@ -56,9 +56,9 @@ const BUGS: &[(&str, &[Feature])] = {
         ("engine: remove what compaction read before its swap is durable", &[Compaction, PowerCut]),
         ("engine: forget where compaction leaves gaps", &[Compaction, Kill]),
         ("engine: replay the journal over compacted batches", &[Compaction, Kill]),
-        ("engine: treat a missing segment as the log end", &[Restart, Hands]),
+        ("engine: treat a missing segment as the log end", &[Restart, ManualEdits]),
         ("engine: trust Kafka's offsets of a log with the same name", &[]),
-        ("engine: skip symlinked directories", &[Restart, Hands]),
+        ("engine: skip symlinked directories", &[Restart, ManualEdits]),
         ("engine: lose a wake-up", &[Restart]),
         ("engine: keep a snapshot above the end", &[]),
         ("engine: checkpoint an offset in a gap during a truncation", &[]),
@@ -101,17 +101,17 @@ const BUGS: &[(&str, &[Feature])] = {
         ("broker: record an alteration that is refused", &[ConfigChanges]),
         ("broker: leave configurations out of snapshots", &[ConfigChanges, TopicChanges, Restart]),
         ("broker: ignore log config changes", &[ConfigChanges, WeakDurability, PowerCut]),
-        ("controller: elect any replica rather than none", &[Kill, Relay, Partitions]),
-        ("controller: keep replicas eligible while commits go on", &[MinIsr, Kill, Relay]),
-        ("controller: keep a replica eligible that lost its disk", &[Relay, Wipe, Yesterday]),
+        ("controller: elect any replica rather than none", &[Kill, SuccessiveKills, Partitions]),
+        ("controller: keep replicas eligible while commits go on", &[MinIsr, Kill, SuccessiveKills]),
+        ("controller: keep a replica eligible that lost its disk", &[SuccessiveKills, Wipe, StaleDisk]),
         ("controller: ignore which directory had a replica", &[Wipe]),
         ("controller: forget a duplicate when the broker stops", &[Wipe]),
-        ("controller: ignore the generation of a directory", &[Yesterday]),
+        ("controller: ignore the generation of a directory", &[StaleDisk]),
         ("controller: treat new replicas as in sync", &[Reassignments, Throttles]),
         ("controller: elect a last leader that came back empty", &[LostDisks]),
         ("controller: elect without comparing logs", &[CorruptTails]),
         ("follower: copy a damaged replica again instead of repairing it", &[BadBlocks]),
-        ("follower: trust a log after a crash", &[Yesterday]),
+        ("follower: trust a log after a crash", &[StaleDisk]),
         ("follower: ignore missing oldest segments", &[LostSegments]),
         ("follower: keep batches that its leader has given up", &[DamagedLastCopy]),
         ("node: ignore an unlinked segment", &[UnlinkedSegments]),
@@ -123,51 +123,51 @@ const BUGS: &[(&str, &[Feature])] = {
         ("leader: keep a log that its coordinator cannot read", &[Commits, Elections, Restart, DiskErrors]),
         ("follower: track no producer state", &[]),
         ("follower: apply a stale fetch response", &[Tails, Elections, FullDisk]),
-        ("follower: keep the state of truncated batches", &[Elections, Relay, Partitions]),
+        ("follower: keep the state of truncated batches", &[Elections, SuccessiveKills, Partitions]),
         ("follower: stay below the leader's log start", &[Retention, Reassignments, DeleteRecords]),
-        ("follower: resume from a log of any age", &[Transactions, Compaction, Yesterday]),
+        ("follower: resume from a log of any age", &[Transactions, Compaction, StaleDisk]),
         ("follower: apply retention by itself", &[]),
-        ("follower: treat its whole log as committed at startup", &[Tails, Relay]),
+        ("follower: treat its whole log as committed at startup", &[Tails, SuccessiveKills]),
         ("leader: commit without a follower that is joining", &[Reassignments, OneWay, SlowDisk]),
         ("leader: commit under min ISR", &[Tails, MinIsr, Kill, Partitions]),
         ("leader: commit before its own flush", &[]),
         ("leader: treat fetched records as durable", &[]),
         ("leader: propose a follower that is behind", &[Reassignments, Throttles]),
         ("leader: propose a follower from a stale fetch", &[MinIsr, OneWay, DiskErrors]),
-        ("leader: keep a stale ISR proposal", &[Relay, Resets]),
+        ("leader: keep a stale ISR proposal", &[SuccessiveKills, Resets]),
         ("leader: keep leading after storage dropped records", &[Tails, FullDisk]),
         ("leader: serve uncommitted records", &[]),
         ("leader: end every epoch at the log end", &[Tails, Elections, Partitions]),
         ("leader: keep producers waiting as a follower", &[Elections, Partitions]),
-        ("leader: forget where its epoch began", &[Reassignments, Elections, Throttles, Relay]),
+        ("leader: forget where its epoch began", &[Reassignments, Elections, Throttles, SuccessiveKills]),
         ("leader: coordinate without reading the commits", &[Commits, Elections, Reassignments]),
-        ("quorum: vote for a shorter log", &[TopicChanges, Relay]),
-        ("quorum: lead without votes", &[TopicChanges, Relay, Partitions]),
-        ("quorum: commit without a majority", &[TopicChanges, Relay, Partitions]),
+        ("quorum: vote for a shorter log", &[TopicChanges, SuccessiveKills]),
+        ("quorum: lead without votes", &[TopicChanges, SuccessiveKills, Partitions]),
+        ("quorum: commit without a majority", &[TopicChanges, SuccessiveKills, Partitions]),
         ("quorum: leave a lost disk among the voters", &[Wipe]),
         ("quorum: skip the flush", &[TopicChanges, Blackout]),
         ("quorum: apply truncated records", &[TopicChanges, Elections, Partitions]),
         ("quorum: forget what a damaged log had acknowledged", &[DamagedMetadata]),
-        ("quorum: ignore what other nodes know to be committed", &[Yesterday]),
-        ("partition: expect sequence 0 from unknown producers", &[Careless]),
+        ("quorum: ignore what other nodes know to be committed", &[StaleDisk]),
+        ("partition: expect sequence 0 from unknown producers", &[SequenceReuse]),
         ("quorum: ignore deleted files", &[UnlinkedMetadata]),
         ("recover: report success before the flush", &[LostQuorum]),
         ("recover: ignore newer metadata", &[LostQuorum]),
         ("partition: treat the high watermark as stable", &[Transactions]),
-        ("partition: do not reopen a truncated transaction", &[Transactions, Elections, Partitions, Relay]),
+        ("partition: do not reopen a truncated transaction", &[Transactions, Elections, Partitions, SuccessiveKills]),
         ("partition: trust a verification after a marker", &[Transactions, OneWay]),
         ("partition: let compaction count aborted records", &[Transactions, Compaction]),
         ("partition: forget the aborted transactions at startup", &[Transactions, Restart]),
         ("coordinator: abort without raising the epoch", &[Transactions]),
-        ("coordinator: respond before the record is durable", &[Transactions, Relay, Blackout]),
+        ("coordinator: respond before the record is durable", &[Transactions, SuccessiveKills, Blackout]),
         ("coordinator: refuse from memory", &[Transactions, Partitions, Pause, OneWay]),
-        ("coordinator: send no markers after a restart", &[Transactions, Elections, Relay]),
-        ("coordinator: send each marker once", &[Transactions, Elections, Relay]),
+        ("coordinator: send no markers after a restart", &[Transactions, Elections, SuccessiveKills]),
+        ("coordinator: send each marker once", &[Transactions, Elections, SuccessiveKills]),
         ("coordinator: report staged offsets as stable", &[Transactions, SlowDisk]),
         ("coordinator: count the offsets of an aborted transaction", &[Transactions]),
         ("coordinator: let a staged offset win by its marker", &[Transactions]),
-        ("access: keep a deleted ACL", &[Rules]),
-        ("access: never expire a SASL session", &[Rules]),
+        ("access: keep a deleted ACL", &[Acls]),
+        ("access: never expire a SASL session", &[Acls]),
         ("share: never redeliver a released record", &[ShareGroups, Elections, PowerCut]),
         ("share: acquire a locked record again", &[ShareGroups, Elections, PowerCut]),
         ("share: confirm an accept without storing it", &[ShareGroups, Elections, PowerCut]),
@@ -304,9 +304,11 @@ fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
     let only = BUGS.iter().find(|(name, _)| *name == bug).map(|(_, only)| *only).filter(|only| !only.is_empty());
     // `Level::Logs` runs no broker, so it can detect only the engine's bugs.
     let levels = match bug.split(':').next() {
-        Some("engine") => &[Level::Logs, Level::Cluster][..],
-        Some("broker") if only.is_some_and(|only| only.contains(&Feature::Groups)) => &[Level::Nodes, Level::Cluster],
-        Some("broker") => &[Level::Cluster],
+        Some("engine") => &[Level::Logs, Level::SingleNode][..],
+        Some("broker") if only.is_some_and(|only| only.contains(&Feature::Groups)) => {
+            &[Level::Nodes, Level::SingleNode]
+        }
+        Some("broker") => &[Level::SingleNode],
         Some("region") => &[Level::Regions],
         Some("tiering") => &[Level::TieredNodes],
         _ => &[Level::Nodes],
@@ -342,16 +344,19 @@ enum Attempt {
 }
 
 impl Attempt {
-    fn run(self, only: Option<&[Feature]>) -> Result<Done, Found> {
+    fn run(self, only: Option<&[Feature]>) -> Result<RunStats, RunFailure> {
         match self {
             Attempt::Script(script) => guarded(|| {
-                let found =
-                    |error| Found { kind: "Script".to_owned(), at: Duration::ZERO, text: format!("Script: {error}") };
-                script().map(|()| Done::default()).map_err(found)
+                let found = |error| RunFailure {
+                    kind: "Script".to_owned(),
+                    at: Duration::ZERO,
+                    text: format!("Script: {error}"),
+                };
+                script().map(|()| RunStats::default()).map_err(found)
             }),
             Attempt::Seed(level, seed) => hunt_plan(level, seed, only)
-                .map_or_else(|| caught(level, seed, None), |plan| caught_nodes(&plan))
-                .map_err(|found| Found { text: format!("{level:?} {found}"), ..found }),
+                .map_or_else(|| run_seed(level, seed, None), |plan| run_guarded(&plan))
+                .map_err(|found| RunFailure { text: format!("{level:?} {found}"), ..found }),
         }
     }
 }

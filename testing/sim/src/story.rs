@@ -66,10 +66,10 @@ async fn run_workload(me: &mut Actor) -> Checked {
         single_node::begin_faults(&scene);
     }
 
-    let losses: Vec<_> = plan.features.range(Feature::Rot..).copied().filter(|_| !plan.is_single()).collect();
+    let losses: Vec<_> = plan.features.range(Feature::BitRot..).copied().filter(|_| !plan.is_single()).collect();
     let phase_ms = plan.seconds * 1_000 / (losses.len() as u64 + 1);
     for loss in losses {
-        if loss <= Feature::Yesterday {
+        if loss <= Feature::StaleDisk {
             lose_copy(me, loss, phase_ms).await?;
         } else {
             inject_into_healthy_cluster(me, loss, phase_ms).await?;
@@ -163,7 +163,7 @@ fn restart_unhealthy(scene: &Scene, among: fn(&Node) -> bool) {
 async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     let (id, scene, mut backup) = (me.any_node(), Rc::clone(&me.scene), Backup::new());
     me.sleep(after_ms / 2).await;
-    if loss == Feature::Yesterday {
+    if loss == Feature::StaleDisk {
         // Copies of running nodes are among the operator's mistakes.
         scene.node(id).machine.crash();
         backup = scene.node(id).back_up();
@@ -177,7 +177,7 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
     scene.count_fault(format!("{loss:?}"));
     let epoch = scene.image().broker_epoch(id);
     scene.node(id).down_until = NEVER;
-    if loss == Feature::Rot {
+    if loss == Feature::BitRot {
         // After a crash, corruption of the last writes is indistinguishable from a torn write.
         scene.node(id).request_stop();
     } else {
@@ -187,19 +187,19 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
         ensure!(scene.node(id).process.is_none(), "node {id} does not stop");
         // A voter that has forgotten records under its old directory id must not be needed to elect the node that has
         // them.
-        ensure!(loss != Feature::Yesterday || !scene.image().is_alive(id), "node {id} is not fenced");
+        ensure!(loss != Feature::StaleDisk || !scene.image().is_alive(id), "node {id} is not fenced");
         Ok(())
     })
     .await?;
     match loss {
-        Feature::Rot => inject_bit_rot(me, id)?,
+        Feature::BitRot => inject_bit_rot(me, id)?,
         Feature::Wipe => scene.node(id).wipe(),
         _ => scene.node(id).restore(&backup),
     }
     me.start(&[id]);
     let missing = format!("node {id} does not register");
     me.wait_for(WAIT_TIMEOUT_MS, &missing, |scene| scene.image().broker_epoch(id) != epoch).await?;
-    if loss == Feature::Rot {
+    if loss == Feature::BitRot {
         // Bit rot is detected only when the batch is read.
         audit_quietly(me).await?;
     } else if scene.plan.seed >= 4_000_000 {

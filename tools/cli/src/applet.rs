@@ -150,29 +150,29 @@ enum AnyApplet {
 }
 
 /// The name of the tool that `program` invokes, in any directory and with or without `.sh`.
-pub fn named(program: &OsStr) -> Option<String> {
+pub fn tool_name(program: &OsStr) -> Option<String> {
     tool(&Multicall::command(), Path::new(program).file_name()?).map(|tool| tool.get_name().to_owned())
 }
 
 /// Strips the `.sh` suffix of Kafka's scripts.
-pub fn bare(word: &OsStr) -> Option<&str> {
+pub fn strip_sh_suffix(word: &OsStr) -> Option<&str> {
     word.to_str().map(|word| word.strip_suffix(".sh").unwrap_or(word))
 }
 
 /// Whether `name` has the prefix of a Kafka or ZooKeeper tool.
-pub fn is_kafkas(name: &str) -> bool {
+pub fn is_kafka_tool(name: &str) -> bool {
     ["kafka-", "zookeeper-", "zk"].iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Whether the binary was invoked under such a name. Unlike [`as_called`], this needs no command definitions, which
 /// take milliseconds to build.
-pub fn is_called_as_kafkas(args: &[OsString]) -> bool {
-    args.first().and_then(|program| Path::new(program).file_name()?.to_str()).is_some_and(is_kafkas)
+pub fn is_invoked_as_kafka_tool(args: &[OsString]) -> bool {
+    args.first().and_then(|program| Path::new(program).file_name()?.to_str()).is_some_and(is_kafka_tool)
 }
 
 /// The tool of `program` with this name, with or without `.sh`.
 pub fn tool<'p>(program: &'p clap::Command, word: &OsStr) -> Option<&'p clap::Command> {
-    bare(word).filter(|name| is_kafkas(name)).and_then(|name| program.find_subcommand(name))
+    strip_sh_suffix(word).filter(|name| is_kafka_tool(name)).and_then(|name| program.find_subcommand(name))
 }
 
 /// Returns the arguments in the form that clap expects, if the binary was invoked under the name of one of its tools.
@@ -183,7 +183,7 @@ pub fn as_called(program: &clap::Command, args: &[OsString]) -> Option<Vec<OsStr
 
 /// Runs the tool that the binary was invoked as. Returns `None` if its name is not a tool's.
 pub fn run_as_called(args: &[OsString]) -> Option<ExitCode> {
-    let line = is_called_as_kafkas(args).then(|| as_called(&Multicall::command(), args))??;
+    let line = is_invoked_as_kafka_tool(args).then(|| as_called(&Multicall::command(), args))??;
     Some(match Multicall::try_parse_from(line) {
         Ok(Multicall { applet: AnyApplet::Kafka(applet) }) => io::on_process(|io| applet.run(io)),
         Ok(Multicall { applet: AnyApplet::Confluent(applet) }) => io::on_process(|io| applet.run(io)),
@@ -205,7 +205,7 @@ fn print_clap_error(error: &clap::Error) -> ExitCode {
 }
 
 /// Normalizes a command line whose subcommand is a Kafka tool, such as `ringlog kafka-topics.sh -list`, for clap.
-pub fn normal(program: &clap::Command, args: Vec<OsString>) -> Vec<OsString> {
+pub fn normalize(program: &clap::Command, args: Vec<OsString>) -> Vec<OsString> {
     let Some(tool) = args.get(1).and_then(|word| tool(program, word)) else { return args };
     let rest = with_two_dashes(tool, &args[2..]);
     args.into_iter().take(1).chain([tool.get_name().into()]).chain(rest).collect()
@@ -233,10 +233,10 @@ mod tests {
     #[test]
     fn a_tool_is_found_by_any_of_its_names() {
         for name in ["kafka-topics", "kafka-topics.sh", "/opt/kafka/bin/kafka-topics.sh", "./kafka-topics"] {
-            assert_eq!(named(OsStr::new(name)).as_deref(), Some("kafka-topics"), "{name}");
+            assert_eq!(tool_name(OsStr::new(name)).as_deref(), Some("kafka-topics"), "{name}");
         }
         for name in ["ringlog", "kafka-topics.bat", "topics", "kafka", ""] {
-            assert_eq!(named(OsStr::new(name)), None, "{name}");
+            assert_eq!(tool_name(OsStr::new(name)), None, "{name}");
         }
     }
 
@@ -246,8 +246,8 @@ mod tests {
         for name in ["kafka-topics", "kafka-topics.sh"] {
             let args = ["x", name, "-topic", "-list", "-topic=a", "--topic", "-1", "-t", "x"].map(OsString::from);
             let expect = ["x", "kafka-topics", "--topic", "--list", "--topic=a", "--topic", "-1", "-t", "x"];
-            assert_eq!(normal(&program, args.to_vec()), expect);
+            assert_eq!(normalize(&program, args.to_vec()), expect);
         }
-        assert_eq!(normal(&program, vec!["x".into(), "topics.sh".into()]), ["x", "topics.sh"]);
+        assert_eq!(normalize(&program, vec!["x".into(), "topics.sh".into()]), ["x", "topics.sh"]);
     }
 }

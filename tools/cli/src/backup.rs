@@ -3,7 +3,7 @@
 use crate::client::{Client, Error, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::{ClusterArgs, Output, print_json, signs};
+use crate::options::{ClusterArgs, Output, print_json, progress_mode};
 use crate::progress::Progress;
 use clap::Args;
 use client::admin::tiers::{self, Report, Scope};
@@ -55,7 +55,7 @@ impl BackupArgs {
     /// Runs the command.
     pub fn run(&self, io: &mut Io<'_>) -> Outcome {
         let mut client = self.cluster.connect(io)?;
-        let report = self.take_point(&mut client, &Progress::begin(signs(io), "taking a restore point"))?;
+        let report = self.take_point(&mut client, &Progress::begin(progress_mode(io), "taking a restore point"))?;
         let taken_ms = report.point_requests.map_or(0, |requests| requests.taken_ms);
         let problem = report.backup.and_then(|backup| backup.problem);
 
@@ -85,7 +85,7 @@ impl BackupArgs {
                 return Err(Failure::failed(format!("no restore point within the timeout: {delay}{outage}"))
                     .hint("check `ringlog cluster status`, or raise --timeout"));
             }
-            progress.say(format!("waiting: {delay}"));
+            progress.set_message(format!("waiting: {delay}"));
             std::thread::sleep(POLL_INTERVAL);
         }
     }

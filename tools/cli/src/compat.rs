@@ -1,9 +1,48 @@
-//! The functions of release 0.1 that later releases removed from [`applet`](crate::applet), which re-exports them. The
-//! binary uses none of them.
+//! Released names that have been replaced. The workspace uses none of them.
+//!
+//! [`applet`](crate::applet) re-exports the top-level items. Each `in_*` module is re-exported by the module that had its
+//! items.
 
 use crate::applet::{self, Applet};
+use crate::io::Io;
+use crate::options::KafkaArgs;
 use clap::{Command, Subcommand};
 use std::ffi::OsString;
+
+#[deprecated(note = "use `strip_sh_suffix`")]
+pub use crate::applet::strip_sh_suffix as bare;
+
+#[deprecated(note = "use `is_invoked_as_kafka_tool`")]
+pub use crate::applet::is_invoked_as_kafka_tool as is_called_as_kafkas;
+
+#[deprecated(note = "use `is_kafka_tool`")]
+pub use crate::applet::is_kafka_tool as is_kafkas;
+
+#[deprecated(note = "use `tool_name`")]
+pub use crate::applet::tool_name as named;
+
+#[deprecated(note = "use `normalize`")]
+pub use crate::applet::normalize as normal;
+
+pub(crate) mod in_console {
+    #[deprecated(note = "use `ConsumerRecord`")]
+    pub use crate::console::ConsumerRecord as Consumed;
+}
+
+pub(crate) mod in_options {
+    #[deprecated(note = "use `progress_mode`")]
+    pub use crate::options::progress_mode as signs;
+}
+
+impl KafkaArgs {
+    /// An alias of [`Self::or_deprecated_alias`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `or_deprecated_alias`")]
+    #[must_use]
+    pub fn or_older(&self, option: &str, given: Option<&str>, io: &mut Io<'_>) -> KafkaArgs {
+        self.or_deprecated_alias(option, given, io)
+    }
+}
 
 /// The names of the tools, as they are linked.
 #[deprecated(note = "list the subcommands of `Applet`")]

@@ -13,7 +13,7 @@ use crate::configs::Named;
 use crate::failure::Outcome;
 use crate::io::Io;
 use crate::options::ClusterArgs;
-use crate::progress::Signs;
+use crate::progress::ProgressMode;
 use crate::{applet, configs};
 use clap::{Arg, Args, Command, ValueHint};
 use client::admin::groups;
@@ -118,7 +118,7 @@ impl<'p> Line<'p> {
             return;
         }
         if self.is_after_options || !word.starts_with('-') || word == "-" {
-            let command = applet::bare(OsStr::new(word)).and_then(|name| self.command.find_subcommand(name));
+            let command = applet::strip_sh_suffix(OsStr::new(word)).and_then(|name| self.command.find_subcommand(name));
             match command.filter(|_| !self.is_after_options && self.positionals.is_empty()) {
                 Some(command) => self.command = command,
                 None => self.positionals.push(word),
@@ -138,7 +138,7 @@ impl<'p> Line<'p> {
         }
         // Kafka's tools also accept long options with a single dash.
         let one_dash = word.strip_prefix('-')?;
-        let is_tool = applet::is_kafkas(self.command.get_name());
+        let is_tool = applet::is_kafka_tool(self.command.get_name());
         all.find(|arg| (is_tool && arg.get_long() == Some(one_dash)) || arg.get_short() == one_dash.chars().last())
     }
 
@@ -235,7 +235,7 @@ fn query_cluster(kind: ClusterQuery, words: &[String]) -> Option<Vec<String>> {
         connect_timeout: Some(TIMEOUTS.0),
     };
     let (mut settings, _) = args.settings(&mut silent, &[]).ok()?;
-    (settings.signs, settings.request_timeout) = (Signs::None, TIMEOUTS.1);
+    (settings.signs, settings.request_timeout) = (ProgressMode::None, TIMEOUTS.1);
     let mut client = Client::connect(settings).ok()?;
     match kind {
         ClusterQuery::Topics => {

@@ -128,7 +128,7 @@ pub fn run(args: &CompletionsArgs, program: &Command, io: &mut Io<'_>) -> Outcom
 
 fn unknown(tool: &str, program: &Command) -> Failure {
     let names: Vec<&str> =
-        program.get_subcommands().map(Command::get_name).filter(|name| applet::is_kafkas(name)).collect();
+        program.get_subcommands().map(Command::get_name).filter(|name| applet::is_kafka_tool(name)).collect();
     let failure = Failure::usage(format!("--tool {tool}: expected one of {}", names.join(", ")));
     failure.did_you_mean(tool, names)
 }

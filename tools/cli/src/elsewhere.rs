@@ -55,8 +55,9 @@ fn message(name: &str, support: Support) -> String {
 /// help was requested, because the tool did not run.
 pub fn answer(args: &[OsString]) -> Option<ExitCode> {
     let find = |word: &str| TOOLS.iter().find(|(name, _)| *name == word);
-    let called = Path::new(args.first()?).file_name().and_then(applet::bare).and_then(find);
-    let (name, support) = called.or_else(|| args.get(1).and_then(|word| applet::bare(word)).and_then(find))?;
+    let called = Path::new(args.first()?).file_name().and_then(applet::strip_sh_suffix).and_then(find);
+    let (name, support) =
+        called.or_else(|| args.get(1).and_then(|word| applet::strip_sh_suffix(word)).and_then(find))?;
     let message = message(name, *support);
     let is_help = args.iter().any(|word| word == "--help" || word == "-h");
     Some(io::on_process(|io| match is_help {
@@ -71,7 +72,7 @@ mod tests {
 
     #[test]
     fn no_listed_tool_is_built_in() {
-        assert!(names().all(|name| applet::named(name.as_ref()).is_none()));
+        assert!(names().all(|name| applet::tool_name(name.as_ref()).is_none()));
         assert!(TOOLS.is_sorted_by_key(|(name, _)| *name));
     }
 

@@ -29,7 +29,7 @@ pub fn run(args: &InstallLinksArgs, whole: &clap::Command, io: &mut Io<'_>) -> O
     let program =
         std::env::current_exe().map_err(|error| Failure::failed(format!("cannot locate this executable: {error}")))?;
     let suffix = if args.sh { ".sh" } else { "" };
-    let served = whole.get_subcommands().map(clap::Command::get_name).filter(|name| applet::is_kafkas(name));
+    let served = whole.get_subcommands().map(clap::Command::get_name).filter(|name| applet::is_kafka_tool(name));
     let mut names: Vec<String> = served.map(|name| format!("{name}{suffix}")).collect();
     if args.all {
         names.extend(elsewhere::names().map(|name| format!("{name}{suffix}")));

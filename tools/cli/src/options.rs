@@ -1,9 +1,12 @@
 //! Options that several commands share: the connection to the cluster, and the output format.
 
+#[doc(hidden)]
+pub use crate::compat::in_options::*;
+
 use crate::client::{Client, Settings, read_file};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::progress::Signs;
+use crate::progress::ProgressMode;
 use crate::properties::Entry;
 use crate::zookeeper::ConnectString;
 use clap::{Args, ValueEnum};
@@ -75,8 +78,8 @@ pub enum Output {
 }
 
 /// The style of progress reports that suits standard error.
-pub fn signs(io: &Io<'_>) -> Signs {
-    if io.watched { Signs::Terminal } else { Signs::Lines }
+pub fn progress_mode(io: &Io<'_>) -> ProgressMode {
+    if io.watched { ProgressMode::Terminal } else { ProgressMode::Lines }
 }
 
 /// Pretty-prints one JSON document.
@@ -96,9 +99,9 @@ impl ClusterArgs {
         if let Some(injected) = io.cluster {
             return Ok((injected.clone(), Vec::new()));
         }
-        let mut settings = Settings { signs: signs(io), ..Settings::default() };
+        let mut settings = Settings { signs: progress_mode(io), ..Settings::default() };
         if let Ok(list) = std::env::var(BOOTSTRAP_VARIABLE) {
-            settings.lead_to(&list).map_err(|e| Failure::usage(format!("${BOOTSTRAP_VARIABLE}: {e}")))?;
+            settings.set_bootstrap(&list).map_err(|e| Failure::usage(format!("${BOOTSTRAP_VARIABLE}: {e}")))?;
         }
         let mut rest = Vec::new();
         if let Some(path) = &self.command_config {
@@ -108,7 +111,7 @@ impl ClusterArgs {
         }
         if let Some(list) = &self.bootstrap_server {
             let invalid = |error| Failure::usage(format!("--bootstrap-server: {error}"));
-            settings.lead_to(list).map_err(invalid)?;
+            settings.set_bootstrap(list).map_err(invalid)?;
         }
         if let Some(ms) = self.connect_timeout {
             settings.connect_timeout = Duration::from_millis(ms);
@@ -134,7 +137,7 @@ impl ControllerArgs {
         self.common.refuse_zookeeper()?;
         let (mut settings, _) = self.common.as_ours().settings(io, &[])?;
         settings.protocol = settings.protocol.or(protocol);
-        settings.lead_to(list).map_err(|error| Failure::usage(format!("--bootstrap-controller: {error}")))?;
+        settings.set_bootstrap(list).map_err(|error| Failure::usage(format!("--bootstrap-controller: {error}")))?;
         Ok(Client::connect_to_controllers(settings)?)
     }
 }
@@ -142,7 +145,7 @@ impl ControllerArgs {
 impl KafkaArgs {
     /// Returns these options with the address from a deprecated alias of `--bootstrap-server` as a fallback.
     #[must_use]
-    pub fn or_older(&self, option: &str, given: Option<&str>, io: &mut Io<'_>) -> KafkaArgs {
+    pub fn or_deprecated_alias(&self, option: &str, given: Option<&str>, io: &mut Io<'_>) -> KafkaArgs {
         let Some(given) = given else { return self.clone() };
         io.notice(format!("{option} is now called --bootstrap-server"));
         let bootstrap_server = self.bootstrap_server.clone().or_else(|| Some(given.to_owned()));
@@ -162,12 +165,12 @@ impl KafkaArgs {
             let (mut settings, rest) = self.as_ours().settings(io, also_known)?;
             let brokers = connect.parse::<ConnectString>().map_err(Failure::usage);
             let brokers =
-                brokers.and_then(|it| it.brokers(settings.protocol.unwrap_or(Protocol::Plaintext), signs(io)));
+                brokers.and_then(|it| it.brokers(settings.protocol.unwrap_or(Protocol::Plaintext), progress_mode(io)));
             let brokers = brokers.map_err(|failure| {
                 Failure { hints: failure.hints, ..Failure::usage(format!("--zookeeper: {}", failure.message)) }
                     .hint("or use --bootstrap-server HOST:PORT with the address of a broker")
             })?;
-            settings.lead_to(&brokers).map_err(|error| Failure::failed(format!("--zookeeper: {error}")))?;
+            settings.set_bootstrap(&brokers).map_err(|error| Failure::failed(format!("--zookeeper: {error}")))?;
             return Ok((settings, rest));
         }
 

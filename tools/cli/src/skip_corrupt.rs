@@ -5,7 +5,7 @@ use crate::client::{Client, Partition, TopicPartition, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::in_bucket;
 use crate::io::Io;
-use crate::options::{ClusterArgs, signs};
+use crate::options::{ClusterArgs, progress_mode};
 use crate::progress::{Progress, counted};
 use clap::Args;
 use client::admin::damage::{self, Damage, Step};
@@ -49,7 +49,7 @@ pub fn run(args: &SkipCorruptArgs, io: &mut Io<'_>) -> Outcome {
             .hint("start it. If it will not return, reassign the partition away from it, and unregister it"));
     }
 
-    let progress = Progress::begin(signs(io), format!("reading every replica of {name}"));
+    let progress = Progress::begin(progress_mode(io), format!("reading every replica of {name}"));
     let mut notice_at = Some(Instant::now() + SLOW_INSPECTION);
     let replicas = take_step_with(&mut client, name, &state.replicas, &Step::Inspect, || {
         if notice_at.take_if(|at| *at <= Instant::now()).is_some() {
@@ -88,11 +88,11 @@ pub fn run(args: &SkipCorruptArgs, io: &mut Io<'_>) -> Outcome {
         return if lost.is_empty() { Ok(()) } else { in_bucket::report_skip(&mut client, name, &lost, io) };
     }
     // Afterwards the bucket also has the gaps that replace the lost batches.
-    let progress = Progress::begin(signs(io), format!("searching the bucket for {name}"));
+    let progress = Progress::begin(progress_mode(io), format!("searching the bucket for {name}"));
     let stored = if lost.is_empty() { None } else { in_bucket::find_among(&mut client, name, &lost) };
     drop(progress);
 
-    let progress = Progress::begin(signs(io), format!("rewriting the damaged segments of {name}"));
+    let progress = Progress::begin(progress_mode(io), format!("rewriting the damaged segments of {name}"));
     take_step(&mut client, name, &brokers, &Step::Skip(lost.clone()))?;
     drop(progress);
     writeln!(io.out, "{name} has lost {}, which consumers skip.", offsets(&lost))?;

@@ -1,5 +1,8 @@
 //! A streaming writer of the Prometheus text exposition format.
 
+#[doc(hidden)]
+pub use crate::compat::in_exposition::*;
+
 use crate::http::CHUNK_BYTES;
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -9,15 +12,15 @@ use std::sync::Arc;
 pub const SERIES_MAX: usize = 100_000;
 
 /// A label's name and value.
-pub type Label<'a> = (&'a str, &'a dyn Shown);
+pub type Label<'a> = (&'a str, &'a dyn MetricValue);
 
 /// A sample value or label value. It replaces `Display`, with which formatting takes half of a scrape's time.
-pub trait Shown {
+pub trait MetricValue {
     /// Appends the value, escaped as the format requires.
     fn show(&self, line: &mut String);
 }
 
-impl Shown for str {
+impl MetricValue for str {
     fn show(&self, line: &mut String) {
         if self.bytes().any(|byte| matches!(byte, b'\\' | b'"' | b'\n')) {
             line.push_str(&self.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"));
@@ -27,25 +30,25 @@ impl Shown for str {
     }
 }
 
-impl Shown for f64 {
+impl MetricValue for f64 {
     fn show(&self, line: &mut String) {
         let _ = write!(line, "{self}");
     }
 }
 
-impl Shown for String {
+impl MetricValue for String {
     fn show(&self, line: &mut String) {
         self.as_str().show(line);
     }
 }
 
-impl Shown for Arc<str> {
+impl MetricValue for Arc<str> {
     fn show(&self, line: &mut String) {
         (**self).show(line);
     }
 }
 
-impl<T: Shown + ?Sized> Shown for &T {
+impl<T: MetricValue + ?Sized> MetricValue for &T {
     fn show(&self, line: &mut String) {
         (**self).show(line);
     }
@@ -53,7 +56,7 @@ impl<T: Shown + ?Sized> Shown for &T {
 
 macro_rules! shown_as_integers {
     ($($integer:ty)+) => {$(
-        impl Shown for $integer {
+        impl MetricValue for $integer {
             fn show(&self, line: &mut String) {
                 line.push_str(itoa::Buffer::new().format(*self));
             }
@@ -102,7 +105,7 @@ impl<'a> Exposition<'a> {
     }
 
     /// Writes one series of the current family.
-    pub fn series(&mut self, labels: &[Label<'_>], value: impl Shown) -> &mut Self {
+    pub fn series(&mut self, labels: &[Label<'_>], value: impl MetricValue) -> &mut Self {
         self.write("", labels, None, &value);
         self
     }
@@ -120,7 +123,7 @@ impl<'a> Exposition<'a> {
         self.write("_count", labels, None, &(count + rest));
     }
 
-    fn write(&mut self, suffix: &str, labels: &[Label<'_>], last: Option<Label<'_>>, value: &dyn Shown) {
+    fn write(&mut self, suffix: &str, labels: &[Label<'_>], last: Option<Label<'_>>, value: &dyn MetricValue) {
         self.series += 1;
         if self.series > SERIES_MAX || self.written.is_err() {
             self.dropped += 1;

@@ -27,7 +27,7 @@ pub use compat::*;
 pub use http::Listener;
 #[doc(hidden)]
 pub use telemetry::render_push;
-pub use watch::Judging;
+pub use watch::LagRules;
 
 use client::Settings as ClientSettings;
 use client::time::now_ms;
@@ -174,7 +174,7 @@ pub struct Summary {
     pub partitions: usize,
     pub brokers: usize,
     pub shards: Vec<ShardSummary>,
-    pub folders: Vec<Folder>,
+    pub folders: Vec<LogDirSummary>,
     /// Each problem's text, and whether it affects data or clients right now.
     pub problems: Vec<(bool, String)>,
 }
@@ -192,7 +192,7 @@ pub struct ShardSummary {
 /// One log directory.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "the names say it")]
-pub struct Folder {
+pub struct LogDirSummary {
     pub path: String,
     pub is_online: bool,
     pub total_bytes: u64,
@@ -207,7 +207,7 @@ pub struct Settings {
     /// Further clusters, by name.
     pub others: Vec<(String, ClientSettings)>,
     /// The parameters of the consumer lag evaluation.
-    pub judging: Judging,
+    pub judging: LagRules,
     /// The URL to which changes of a group's status are posted.
     pub webhook: Option<security::Secret<String>>,
 }

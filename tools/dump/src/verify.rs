@@ -3,7 +3,7 @@
 //! from starting meanwhile, the words, and the exit code.
 
 use crate::Outcome;
-use cli::progress::{Progress, Signs, counted};
+use cli::progress::{Progress, ProgressMode, counted};
 use engine::internal::{
     accept_journal_loss, preview_corruption_and_loss, preview_journal_loss, preview_loss, set_strays_aside, verify_logs,
 };
@@ -45,8 +45,8 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     }
     let _held = hold(dir)?;
     let begin = Instant::now();
-    let signs = if io::stderr().is_terminal() { Signs::Terminal } else { Signs::None };
-    let progress = Progress::begin(signs, format!("reading every byte of {}", dir.display()));
+    let progress_mode = if io::stderr().is_terminal() { ProgressMode::Terminal } else { ProgressMode::None };
+    let progress = Progress::begin(progress_mode, format!("reading every byte of {}", dir.display()));
     let path = dir.to_owned();
     let read = stopped::run(async move |io| Ok((verify(io, &path).await, metadata_log::verify(io, &path).await)));
     let (verified, of_metadata) = read.map_err(|error| error.to_string())?;

@@ -10,6 +10,7 @@
 //! `transport-quic/WIRE.md` specifies the mapping of Kafka to QUIC.
 
 mod cluster;
+mod compat;
 mod fetch_walk;
 mod identity;
 mod leases;

@@ -109,7 +109,7 @@ pub enum StartError {
         /// The operating system's error.
         error: io::Error,
     },
-    /// No broker can be reached. Only [`Gateway::start_own`] waits to see that.
+    /// No broker can be reached. Only [`Gateway::start_in_process`] waits to see that.
     #[error(transparent)]
     Link(#[from] LinkError),
     /// Another system call failed.
@@ -164,12 +164,12 @@ impl Gateway {
 
     /// Starts a gateway for this process alone: `is_own` must accept a connection's peer address once it has sent data.
     /// Waits for a broker, and fails if none can be reached.
-    pub fn start_own(settings: Settings, is_own: fn(SocketAddr) -> bool) -> Result<Gateway, StartError> {
-        Gateway::start_own_with(settings, Policy::default(), is_own)
+    pub fn start_in_process(settings: Settings, is_own: fn(SocketAddr) -> bool) -> Result<Gateway, StartError> {
+        Gateway::start_in_process_with(settings, Policy::default(), is_own)
     }
 
-    /// As [`Gateway::start_own`], with a choice of cipher suites and hostname verification.
-    pub fn start_own_with(
+    /// As [`Gateway::start_in_process`], with a choice of cipher suites and hostname verification.
+    pub fn start_in_process_with(
         settings: Settings,
         policy: Policy,
         is_own: fn(SocketAddr) -> bool,

@@ -269,7 +269,7 @@ pub(super) fn isr_composition(survey: &Survey) -> [usize; 3] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use client::{Address, Hello};
+    use client::{Address, NodeInfo};
 
     fn levels(pairs: &[(&str, i16)]) -> BTreeMap<String, i16> {
         pairs.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect()
@@ -285,7 +285,7 @@ mod tests {
     fn kafka() -> Survey {
         let version = levels(&[(METADATA_VERSION, 30)]);
         let hello =
-            Hello { program: Program::Kafka, is_joining: false, supported: version.clone(), finalized: version };
+            NodeInfo { program: Program::Kafka, is_joining: false, supported: version.clone(), finalized: version };
         let node = |id: i32| Node {
             broker: (id > 1).then(|| Address::new("h", 1)),
             votes: id < 4,
@@ -300,7 +300,7 @@ mod tests {
         }
     }
 
-    fn hello(survey: &mut Survey, id: i32) -> &mut Hello {
+    fn hello(survey: &mut Survey, id: i32) -> &mut NodeInfo {
         survey.nodes.get_mut(&id).and_then(|node| node.hello.as_mut()).expect("the node responds")
     }
 

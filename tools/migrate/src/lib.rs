@@ -4,6 +4,7 @@
 //! run again. `judge` evaluates a survey of the cluster and [`show`] prints it. [`step`] replaces the local node, and
 //! [`voters`] transfers the quorum to other nodes. [`server`] is the interface to the broker's own code.
 
+mod compat;
 mod connect;
 pub mod hand_back;
 mod judge;
@@ -13,12 +14,15 @@ pub mod show;
 pub mod step;
 pub mod voters;
 
+#[doc(hidden)]
+pub use compat::in_root::*;
+
 use clap::Args;
 use cli::cluster::survey::{Survey, Surveyor};
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::{ClusterArgs, signs};
+use cli::options::{ClusterArgs, progress_mode};
 use cli::progress::Progress;
 use client::{Client, Error, Settings};
 use local::Local;
@@ -33,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Which cluster, and which of its nodes.
 #[derive(Debug, Args)]
-pub struct Whose {
+pub struct NodeArgs {
     /// A node's server.properties. Without -b, connects with that node's addresses and its TLS and SASL settings.
     #[arg(value_name = "server.properties")]
     file: Option<PathBuf>,
@@ -48,7 +52,7 @@ pub struct Whose {
 #[derive(Debug, Args)]
 pub struct StepArgs {
     #[command(flatten)]
-    whose: Whose,
+    node_args: NodeArgs,
     /// A shell command that stops what runs now, such as 'systemctl stop kafka' [default: SIGTERM].
     #[arg(long, value_name = "COMMAND")]
     stop: Option<String>,
@@ -69,7 +73,7 @@ pub struct StepArgs {
     timeout: Duration,
 }
 
-impl Whose {
+impl NodeArgs {
     fn local(&self, load: Load) -> Result<Option<Local>, Failure> {
         self.file.as_ref().map(|file| Local::of(file, &self.options, load)).transpose()
     }
@@ -118,7 +122,7 @@ impl StepArgs {
         io: &mut Io<'_>,
         mut reason_to_wait: impl FnMut(&mut Io<'_>) -> Result<Option<String>, Failure>,
     ) -> Outcome {
-        let (started_at, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
+        let (started_at, progress) = (Instant::now(), Progress::begin(progress_mode(io), "checking the cluster"));
         loop {
             let polled_at = Instant::now();
             let why = match reason_to_wait(io) {
@@ -131,7 +135,7 @@ impl StepArgs {
                 return Err(Failure::new(Exit::TimedOut, format!("after {} s: {why}", self.timeout.as_secs_f64()))
                     .hint("run the same command again to resume"));
             }
-            progress.say(format!("waiting: {why}"));
+            progress.set_message(format!("waiting: {why}"));
             // A survey of a large cluster is expensive, so the interval grows with its duration.
             std::thread::sleep(polled_at.elapsed().clamp(POLL_INTERVAL, 10 * POLL_INTERVAL));
         }

@@ -1,6 +1,6 @@
 //! The node on this machine: its `server.properties`, its log directories, and the process that has locked them.
 
-use crate::server::{Facts, Load, Server};
+use crate::server::{Load, Server, ServerInfo};
 use cli::cluster::survey::Survey;
 use cli::failure::{Failure, Outcome};
 use client::Program;
@@ -26,7 +26,7 @@ pub(super) struct Local {
     file: PathBuf,
     /// The options for `ringlog start`.
     options: Vec<OsString>,
-    facts: Facts,
+    facts: ServerInfo,
     pub(super) server: Box<dyn Server>,
 }
 

@@ -1,7 +1,10 @@
 //! What a migration needs from the broker's own code, which `node` implements: its configuration and its process.
 
+#[doc(hidden)]
+pub use crate::compat::in_server::*;
+
 use client::failure::Failure;
-use client::{Address, Way};
+use client::{Address, Transport};
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +15,7 @@ pub type Load = fn(&Path, &[OsString]) -> Result<Box<dyn Server>, Failure>;
 
 /// What stays the same while a node is replaced.
 #[derive(Clone, Debug)]
-pub struct Facts {
+pub struct ServerInfo {
     /// From `meta.properties`.
     pub node_id: i32,
     /// From `meta.properties`.
@@ -28,11 +31,11 @@ pub struct Facts {
 /// The node on this machine, running or not.
 pub trait Server {
     /// Its identity and log directories.
-    fn facts(&self) -> Facts;
+    fn facts(&self) -> ServerInfo;
     /// The inter-broker listeners in its metadata log, then its own, and how it connects to them.
-    fn way_to_brokers(&self) -> Option<(Vec<Address>, Way)>;
+    fn way_to_brokers(&self) -> Option<(Vec<Address>, Transport)>;
     /// How it connects to controllers.
-    fn way_to_controllers(&self) -> Way;
+    fn way_to_controllers(&self) -> Transport;
     /// Whether Ringlog would start as a single-node cluster without `--join`.
     fn needs_join(&self) -> bool;
     /// Whether a command line starts a Ringlog broker.

@@ -1,7 +1,7 @@
 //! `ringlog migrate plan` and `status`.
 
 use super::server::Load;
-use super::{Whose, judge};
+use super::{NodeArgs, judge};
 use cli::cluster::survey::{Node, Survey};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
@@ -18,9 +18,9 @@ const DURABILITY: [(&str, &str); 3] = [
 ];
 
 /// `ringlog migrate plan`.
-pub fn plan(whose: &Whose, load: Load, io: &mut Io<'_>) -> Outcome {
-    let local = whose.local(load)?;
-    let mut surveyor = whose.surveyor(local.as_ref(), io)?;
+pub fn plan(node_args: &NodeArgs, load: Load, io: &mut Io<'_>) -> Outcome {
+    let local = node_args.local(load)?;
+    let mut surveyor = node_args.surveyor(local.as_ref(), io)?;
     let survey = surveyor.survey()?;
     let inventory = surveyor.inventory(&survey)?;
     for &id in inventory.settings.keys() {
@@ -55,8 +55,8 @@ pub fn plan(whose: &Whose, load: Load, io: &mut Io<'_>) -> Outcome {
 }
 
 /// `ringlog migrate status`.
-pub fn status(whose: &Whose, load: Load, output: Output, io: &mut Io<'_>) -> Outcome {
-    let survey = whose.surveyor(whose.local(load)?.as_ref(), io)?.survey()?;
+pub fn status(node_args: &NodeArgs, load: Load, output: Output, io: &mut Io<'_>) -> Outcome {
+    let survey = node_args.surveyor(node_args.local(load)?.as_ref(), io)?.survey()?;
     let (health_problem, [kafka, both, ringlog]) =
         (judge::health_problem(&survey, None), judge::isr_composition(&survey));
     if output == Output::Table {

@@ -25,7 +25,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
 const LOG_TAIL_LINES: usize = 10;
 
 fn local_of(args: &StepArgs, load: Load) -> Result<Local, Failure> {
-    args.whose.local(load)?.ok_or_else(|| {
+    args.node_args.local(load)?.ok_or_else(|| {
         Failure::usage("the node's server.properties is missing")
             .hint("name it, on that node's machine; only --quorum needs none")
     })
@@ -39,7 +39,7 @@ pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
         Failure::failed(format!("nothing runs on the log directories of node {id}"))
             .hint("`ringlog migrate step` starts Ringlog there, and `undo` Kafka")
     })?;
-    let mut surveyor = args.whose.surveyor(Some(&local), io)?;
+    let mut surveyor = args.node_args.surveyor(Some(&local), io)?;
     let survey = surveyor.survey()?;
     if holder.program == Program::Kafka {
         check_preconditions(args, &local, &holder, &mut surveyor, &survey, Program::Ringlog)?;
@@ -145,7 +145,7 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
             local.check_overrides().map_err(with_recovery_hint)?;
         } else if local.is_owned_by_ringlog() {
             print_line(io, format_args!("node {id}: handing its folders back"));
-            let _progress = cli::progress::Progress::begin(cli::options::signs(io), "writing Kafka's indexes");
+            let _progress = cli::progress::Progress::begin(cli::options::progress_mode(io), "writing Kafka's indexes");
             local.hand_back().map_err(with_recovery_hint)?;
         }
         match (&args.start, log) {
@@ -223,7 +223,7 @@ fn ensure_connected<'s>(
     local: &Local,
     io: &mut Io<'_>,
 ) -> Result<&'s mut Surveyor, Failure> {
-    let connected = surveyor.take().map_or_else(|| args.whose.surveyor_by(Client::connect, Some(local), io), Ok)?;
+    let connected = surveyor.take().map_or_else(|| args.node_args.surveyor_by(Client::connect, Some(local), io), Ok)?;
     Ok(surveyor.insert(connected))
 }
 

@@ -56,7 +56,7 @@ fn next_change(survey: &Survey, to: Program, accepts_few: bool) -> Result<Option
 
 /// `ringlog migrate check --quorum`.
 pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
-    let mut surveyor = args.whose.surveyor(args.whose.local(load)?.as_ref(), io)?;
+    let mut surveyor = args.node_args.surveyor(args.node_args.local(load)?.as_ref(), io)?;
     let survey = surveyor.survey()?;
     failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, Program::Ringlog))?;
     let change = next_change(&survey, Program::Ringlog, args.accept_pause)?;
@@ -68,7 +68,7 @@ pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
 
 /// `ringlog migrate step --quorum` and `undo --quorum`.
 pub fn hand_over(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Outcome {
-    let mut surveyor = args.whose.surveyor(args.whose.local(load)?.as_ref(), io)?;
+    let mut surveyor = args.node_args.surveyor(args.node_args.local(load)?.as_ref(), io)?;
     let mut survey = args.await_healthy(&mut surveyor, io)?;
     failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, to))?;
     let (mut changed_at, mut has_reported) = (Instant::now(), false);
@@ -105,14 +105,14 @@ pub fn hand_over(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> O
 #[cfg(test)]
 mod tests {
     use super::*;
-    use client::{Address, Hello};
+    use client::{Address, NodeInfo};
 
     #[test]
     fn voters_are_added_and_removed_in_turn_and_the_leader_goes_last() {
         let node = |id: i32| {
             let (program, finalized) =
                 (if id < 4 { Program::Kafka } else { Program::Ringlog }, [(KRAFT_VERSION.to_owned(), 1)].into());
-            let hello = Some(Hello { program, is_joining: false, supported: Default::default(), finalized });
+            let hello = Some(NodeInfo { program, is_joining: false, supported: Default::default(), finalized });
             let controller = Some((String::new(), Address::new("h", 1)));
             (id, Node { controller, votes: id < 4, hello, ..Node::default() })
         };

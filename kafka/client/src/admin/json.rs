@@ -2,37 +2,37 @@
 
 use super::configs::resource::{Entry, Resource};
 use super::groups::lag;
-use super::groups::plan::Place;
+use super::groups::plan::PartitionKey;
 use super::groups::read::{Group, Listed};
 use super::groups::reset::Preview;
-use super::health::{Finding, Picture, Seat, Status};
+use super::health::{ClusterSnapshot, Finding, QuorumRole, Status};
 use super::tiers::{PartitionTiers, Report};
 use serde_json::{Value, json};
 
 /// The health of a cluster.
-pub fn health(picture: &Picture) -> Value {
-    let nodes = picture.nodes.iter().map(|(id, node)| {
-        let (leads, replicas) = picture.load(*id);
+pub fn health(snapshot: &ClusterSnapshot) -> Value {
+    let nodes = snapshot.nodes.iter().map(|(id, node)| {
+        let (leads, replicas) = snapshot.load(*id);
         json!({
             "id": id, "address": node.address.as_ref().map(ToString::to_string), "rack": node.rack, "roles": node.roles(),
-            "state": picture.ailment(node).map_or("up", |(word, _)| word), "quorum": node.seat.map(Seat::name),
+            "state": snapshot.node_problem(node).map_or("up", |(word, _)| word), "quorum": node.seat.map(QuorumRole::name),
             "lag": node.lag, "fetched_ms_ago": node.fetched_ms_ago, "leads": leads, "replicas": replicas,
-            "causes": Value::from_iter(picture.causes(node).iter().map(|cause| cause.label())),
+            "causes": Value::from_iter(snapshot.causes(node).iter().map(|cause| cause.label())),
         })
     });
-    let findings = picture.findings().into_iter().map(|Finding { topic, partition, harm, why }| {
+    let findings = snapshot.findings().into_iter().map(|Finding { topic, partition, harm, why }| {
         json!({
             "topic": topic, "partition": partition.index, "state": harm.name(), "leader": partition.leader,
             "replicas": partition.replicas, "isr": partition.isr, "why": why,
         })
     });
-    let quorum = picture.quorum.as_ref().map(|quorum| {
+    let quorum = snapshot.quorum.as_ref().map(|quorum| {
         json!({ "leader": quorum.leader.replica_id, "epoch": quorum.epoch, "high_watermark": quorum.high_watermark })
     });
     json!({
-        "schema": "ringlog.cluster.status/v1", "cluster_id": picture.cluster_id, "quorum": quorum,
-        "nodes": Value::from_iter(nodes), "problems": picture.problems(), "topic_count": picture.topics.len(),
-        "partition_count": picture.partitions().count(), "unhealthy_partitions": Value::from_iter(findings),
+        "schema": "ringlog.cluster.status/v1", "cluster_id": snapshot.cluster_id, "quorum": quorum,
+        "nodes": Value::from_iter(nodes), "problems": snapshot.problems(), "topic_count": snapshot.topics.len(),
+        "partition_count": snapshot.partitions().count(), "unhealthy_partitions": Value::from_iter(findings),
     })
 }
 
@@ -101,7 +101,7 @@ pub fn groups(groups: &[Listed]) -> Value {
 
 /// A group with its members, offsets and lag.
 pub fn group(group: &Group, rows: &[lag::Row]) -> Value {
-    let places = |places: &[Place]| -> Vec<Value> {
+    let places = |places: &[PartitionKey]| -> Vec<Value> {
         places.iter().map(|(topic, partition)| json!({ "topic": topic, "partition": partition })).collect()
     };
     let members = group.members.iter().map(|member| {

@@ -1,7 +1,7 @@
 //! Partition reassignments (KIP-455): listing, starting, cancelling and throttling them.
 
 use super::configs::resource::Resource;
-use super::topics::read::Moving;
+use super::topics::read::OngoingReassignment;
 use crate::{Client, Error, TopicPartition, grouped};
 use protocol::ErrorCode;
 use protocol::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
@@ -24,7 +24,7 @@ pub enum Factor {
 }
 
 /// All reassignments in progress. Waits for an active controller.
-pub fn list(client: &mut Client) -> Result<Vec<(TopicPartition, Moving)>, Error> {
+pub fn list(client: &mut Client) -> Result<Vec<(TopicPartition, OngoingReassignment)>, Error> {
     listed_in(client.active(&request(client), |response| response.error_code)?.read())
 }
 
@@ -34,13 +34,18 @@ pub fn request(client: &Client) -> ListPartitionReassignmentsRequest<'static> {
 }
 
 /// The reassignments in a response, in its order.
-pub fn listed_in(response: ListPartitionReassignmentsResponse<'_>) -> Result<Vec<(TopicPartition, Moving)>, Error> {
+pub fn listed_in(
+    response: ListPartitionReassignmentsResponse<'_>,
+) -> Result<Vec<(TopicPartition, OngoingReassignment)>, Error> {
     Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned())?;
     let mut all = Vec::new();
     for topic in response.topics {
         for row in topic.partitions {
-            let moving =
-                Moving { replicas: row.replicas, adding: row.adding_replicas, removing: row.removing_replicas };
+            let moving = OngoingReassignment {
+                replicas: row.replicas,
+                adding: row.adding_replicas,
+                removing: row.removing_replicas,
+            };
             all.push((TopicPartition::new(&topic.name, row.partition_index), moving));
         }
     }

@@ -1,7 +1,7 @@
 //! The assignors with which the leader of a classic group distributes partitions. Their results are compatible with
 //! Kafka's, so any client can lead a mixed group.
 
-pub(super) use crate::admin::groups::plan::Place;
+pub(super) use crate::admin::groups::plan::PartitionKey;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -23,13 +23,13 @@ pub(crate) struct Subscriber {
     /// The instance id of a static member.
     pub(crate) instance: Option<String>,
     pub(crate) topics: Vec<String>,
-    pub(crate) owned: Vec<Place>,
+    pub(crate) owned: Vec<PartitionKey>,
     /// The generation in which it was assigned the `owned` partitions.
     pub(crate) generation: i32,
 }
 
 /// Each member's partitions.
-pub(crate) type Assignment = BTreeMap<String, Vec<Place>>;
+pub(crate) type Assignment = BTreeMap<String, Vec<PartitionKey>>;
 
 impl Assignor {
     /// The name on the wire.
@@ -114,7 +114,7 @@ fn round_robin(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
 /// move improves the balance.
 fn sticky(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
     let mut assignment = empty(members);
-    let mut unassigned: BTreeSet<Place> = counts
+    let mut unassigned: BTreeSet<PartitionKey> = counts
         .iter()
         .filter(|(topic, _)| members.iter().any(|member| is_subscribed(member, topic)))
         .flat_map(|&(topic, count)| (0..count).map(move |partition| (topic.to_owned(), partition)))
@@ -142,7 +142,7 @@ fn sticky(members: &[&Subscriber], counts: &[(&str, i32)]) -> Assignment {
 }
 
 /// A move that evens out two members. Each move lowers the sum of the squared loads, so the balancing terminates.
-fn balancing_move(members: &[&Subscriber], assignment: &Assignment) -> Option<(String, String, Place)> {
+fn balancing_move(members: &[&Subscriber], assignment: &Assignment) -> Option<(String, String, PartitionKey)> {
     let mut from: Vec<_> = assignment.iter().collect();
     crate::sort::by_key(&mut from, |(_, places)| std::cmp::Reverse(places.len()));
     for (id, places) in from {
@@ -160,7 +160,7 @@ fn balancing_move(members: &[&Subscriber], assignment: &Assignment) -> Option<(S
 /// Withholds each partition that another member still owns. That member revokes it and triggers a second rebalance.
 fn withhold_unrevoked(members: &[&Subscriber], mut assignment: Assignment) -> Assignment {
     for member in members {
-        let owned: HashSet<&Place> = member.owned.iter().collect();
+        let owned: HashSet<&PartitionKey> = member.owned.iter().collect();
         for (id, places) in &mut assignment {
             if *id != member.id {
                 places.retain(|place| !owned.contains(place));
@@ -187,7 +187,8 @@ mod tests {
 
     fn check(assignor: Assignor, members: &[Subscriber], counts: &[(&str, i32)], expect: &str) {
         let assignment = assignor.assign(members, counts);
-        let text = |places: &Vec<Place>| places.iter().map(|(t, p)| format!("{t}{p}")).collect::<Vec<_>>().join(" ");
+        let text =
+            |places: &Vec<PartitionKey>| places.iter().map(|(t, p)| format!("{t}{p}")).collect::<Vec<_>>().join(" ");
         let got: Vec<_> = assignment.iter().map(|(id, places)| format!("{id}: {}", text(places))).collect();
         assert_eq!(got.join(", "), expect);
     }

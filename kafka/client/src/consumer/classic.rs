@@ -1,7 +1,7 @@
 //! The classic group protocol: members send JoinGroup, the leader computes the assignment, and SyncGroup distributes
 //! it.
 
-use super::assign::{Assignor, Place, Subscriber};
+use super::assign::{Assignor, PartitionKey, Subscriber};
 use super::member::{CoordinatorLink, Event, GroupSettings, Protocol, RETRY_BACKOFF, Shared};
 use crate::{Client, Error};
 use protocol::messages::consumer_protocol::TopicPartition;
@@ -44,8 +44,8 @@ impl ClassicMember {
         &mut self,
         link: &mut CoordinatorLink,
         topics: &[String],
-        owned: &[Place],
-    ) -> Result<Vec<Place>, Error> {
+        owned: &[PartitionKey],
+    ) -> Result<Vec<PartitionKey>, Error> {
         let subscription = subscription(topics, owned, self.generation);
         let protocols = self.settings.assignors.iter().map(|assignor| JoinGroupRequestProtocol {
             name: assignor.name().into(),
@@ -86,7 +86,7 @@ impl ClassicMember {
         link: &mut CoordinatorLink,
         joined: &JoinGroupResponse<'_>,
         encoded: &[(String, Vec<u8>)],
-    ) -> Result<Vec<Place>, Error> {
+    ) -> Result<Vec<PartitionKey>, Error> {
         let assignments = encoded.iter().map(|(member, bytes)| SyncGroupRequestAssignment {
             member_id: member.clone().into(),
             assignment: bytes.clone().into(),
@@ -127,8 +127,8 @@ impl Protocol for ClassicMember {
         &mut self,
         link: &mut CoordinatorLink,
         topics: &[String],
-        owned: &[Place],
-    ) -> Result<Option<Vec<Place>>, Error> {
+        owned: &[PartitionKey],
+    ) -> Result<Option<Vec<PartitionKey>>, Error> {
         use ErrorCode::{IllegalGeneration, MemberIdRequired, RebalanceInProgress, UnknownMemberId};
         let mut failing_since = None;
         loop {
@@ -151,7 +151,7 @@ impl Protocol for ClassicMember {
         }
     }
 
-    fn set_owned(&mut self, _: &[Place]) {}
+    fn set_owned(&mut self, _: &[PartitionKey]) {}
 
     fn heartbeat(&mut self, link: &mut CoordinatorLink) -> Option<Event> {
         let request = HeartbeatRequest {
@@ -200,7 +200,7 @@ impl Protocol for ClassicMember {
 
 /// Removes a member from a group with LeaveGroup.
 pub(super) fn leave(client: &mut Client, coordinator: i32, group: &str, member: &str) -> Result<(), Error> {
-    let is_batched = client.home()?.version_for::<LeaveGroupRequest<'_>>()? >= 3;
+    let is_batched = client.bootstrap_connection()?.version_for::<LeaveGroupRequest<'_>>()? >= 3;
     let identity = MemberIdentity { member_id: member.into(), ..MemberIdentity::default() };
     let request = LeaveGroupRequest {
         group_id: group.into(),
@@ -215,12 +215,12 @@ fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 
-fn by_topic(places: &[Place]) -> Vec<TopicPartition<'_>> {
+fn by_topic(places: &[PartitionKey]) -> Vec<TopicPartition<'_>> {
     let topics = crate::grouped(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
     topics.into_iter().map(|(topic, partitions)| TopicPartition { topic: topic.into(), partitions }).collect()
 }
 
-fn subscription(topics: &[String], owned: &[Place], generation: i32) -> Vec<u8> {
+fn subscription(topics: &[String], owned: &[PartitionKey], generation: i32) -> Vec<u8> {
     let message = ConsumerProtocolSubscription {
         topics: topics.iter().map(|topic| topic.as_str().into()).collect(),
         owned_partitions: by_topic(owned),
@@ -230,7 +230,7 @@ fn subscription(topics: &[String], owned: &[Place], generation: i32) -> Vec<u8> 
     versioned(|writer| message.encode(writer, VERSION))
 }
 
-fn encode_assignment(places: &[Place]) -> Vec<u8> {
+fn encode_assignment(places: &[PartitionKey]) -> Vec<u8> {
     let message = ConsumerProtocolAssignment { assigned_partitions: by_topic(places), user_data: None };
     versioned(|writer| message.encode(writer, VERSION))
 }
@@ -300,7 +300,7 @@ mod tests {
         let text = "\0\x03\0\0\0\x01\0\x03abc\u{ff}\u{ff}\u{ff}\u{ff}\0\0\0\0\u{ff}\u{ff}\u{ff}\u{ff}\u{ff}\u{ff}";
         let expect: Vec<u8> = text.chars().map(|c| u8::try_from(u32::from(c)).expect("latin")).collect();
         assert_eq!(subscription(&["abc".to_owned()], &[], -1), expect);
-        let places: Vec<Place> = (0..3).map(|partition| ("abc".to_owned(), partition)).collect();
+        let places: Vec<PartitionKey> = (0..3).map(|partition| ("abc".to_owned(), partition)).collect();
         assert_eq!(crate::admin::groups::read::assigned(&encode_assignment(&places)), places);
     }
 }

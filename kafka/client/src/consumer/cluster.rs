@@ -1,6 +1,6 @@
 //! Refreshes the consumer's metadata, to follow leader changes, new topics and added partitions.
 
-use super::assign::Place;
+use super::assign::PartitionKey;
 use super::{Consumer, MISSING_TOPIC_AGE, PAUSE, Source};
 use crate::failure::Failure;
 use crate::{Cluster, Error, Topics};
@@ -116,7 +116,7 @@ impl Consumer<'_> {
 
     /// Without a group, assigns all partitions of the subscribed topics, or the one requested partition.
     pub(super) fn assign_standalone(&mut self) -> Result<(), Failure> {
-        let places: Vec<Place> = match &self.plan.source {
+        let places: Vec<PartitionKey> = match &self.plan.source {
             Source::Partition(place) => {
                 let Some(topic) = self.cluster.topic(&place.0) else { return Ok(()) };
                 if !topic.partitions.iter().any(|partition| partition.index == place.1) {
@@ -130,7 +130,7 @@ impl Consumer<'_> {
                 topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.clone(), p.index))).collect()
             }
         };
-        let new: Vec<Place> = places.into_iter().filter(|place| !self.positions.contains_key(place)).collect();
+        let new: Vec<PartitionKey> = places.into_iter().filter(|place| !self.positions.contains_key(place)).collect();
         self.init_positions(&new)?;
         self.is_assigned = !self.positions.is_empty();
         Ok(())

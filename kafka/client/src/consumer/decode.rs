@@ -3,7 +3,7 @@
 
 use crate::Fetched;
 use crate::failure::Failure;
-use crate::record::Consumed;
+use crate::record::ConsumerRecord;
 use protocol::batch::{BatchError, BatchView, ControlRecord, Limits, TimestampType, iter_batches};
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -87,7 +87,7 @@ impl CompletedFetch {
     /// resumes after the last delivered record.
     pub(super) fn for_each_record(
         &mut self,
-        mut take: impl FnMut(&Consumed<'_>) -> Result<Flow, Failure>,
+        mut take: impl FnMut(&ConsumerRecord<'_>) -> Result<Flow, Failure>,
     ) -> Result<bool, Failure> {
         let CompletedFetch { place, bytes, position, from, aborted, aborted_producers, next } = self;
         while *from < *next {
@@ -109,7 +109,7 @@ impl CompletedFetch {
 }
 
 /// Passes the fetched records from offset `from` on to `take`. Returns the offset of the next fetch.
-pub fn each_record(fetched: Fetched, from: i64, mut take: impl FnMut(&Consumed<'_>)) -> Result<i64, Failure> {
+pub fn each_record(fetched: Fetched, from: i64, mut take: impl FnMut(&ConsumerRecord<'_>)) -> Result<i64, Failure> {
     if let Some(error) = fetched.error {
         return Err(error.into());
     }
@@ -126,10 +126,10 @@ pub fn each_in_batch(
     batch: &BatchView<'_>,
     topic: &str,
     partition: i32,
-    mut take: impl FnMut(&Consumed<'_>),
+    mut take: impl FnMut(&ConsumerRecord<'_>),
 ) -> Result<(), Failure> {
     let place = (topic.to_owned(), partition);
-    let mut take = |record: &Consumed<'_>| {
+    let mut take = |record: &ConsumerRecord<'_>| {
         take(record);
         Ok(Flow::Go)
     };
@@ -142,7 +142,7 @@ fn for_each_in_batch(
     place @ (topic, partition): &(String, i32),
     from: &mut i64,
     aborted_producers: &mut HashSet<i64>,
-    take: &mut impl FnMut(&Consumed<'_>) -> Result<Flow, Failure>,
+    take: &mut impl FnMut(&ConsumerRecord<'_>) -> Result<Flow, Failure>,
 ) -> Result<bool, Failure> {
     let corrupt = |cause| corrupt_batch(place, batch.base_offset(), cause);
     let records = batch.records(&Limits::default()).map_err(corrupt)?;
@@ -163,7 +163,7 @@ fn for_each_in_batch(
         if record.offset < *from {
             continue;
         }
-        let consumed = Consumed {
+        let consumed = ConsumerRecord {
             topic,
             partition: *partition,
             offset: record.offset,

@@ -1,6 +1,6 @@
 //! Prefetches from the partition leaders while earlier records are delivered, and handles fetch errors.
 
-use super::assign::Place;
+use super::assign::PartitionKey;
 use super::decode::CompletedFetch;
 use super::{BLOCK_MAX, Consumer, PAUSE, Reset};
 use crate::failure::Failure;
@@ -17,7 +17,7 @@ const PREFETCH_BYTES_MAX: usize = 16 << 20;
 const OVERDUE: Duration = Duration::from_secs(3);
 
 /// Partitions with their fetch offsets.
-type FetchPositions = Vec<(Place, i64)>;
+type FetchPositions = Vec<(PartitionKey, i64)>;
 
 /// One connection per leader, each with at most one fetch in flight.
 #[derive(Default)]
@@ -205,7 +205,7 @@ impl Consumer<'_> {
         }
     }
 
-    pub(super) fn out_of_range(&mut self, place: &Place) -> Result<(), Failure> {
+    pub(super) fn out_of_range(&mut self, place: &PartitionKey) -> Result<(), Failure> {
         let fetch_offset = self.positions.get(place).map_or(0, |position| position.fetch);
         let (topic, partition) = place;
         if self.plan.reset == Reset::None {

@@ -1,6 +1,6 @@
 //! The consumer's side of group membership: assigning and revoking partitions, and committing offsets.
 
-use super::assign::{Assignor, Place};
+use super::assign::{Assignor, PartitionKey};
 use super::member::{Event, Member};
 use super::{Consumer, PAUSE, Position};
 use crate::failure::Failure;
@@ -68,7 +68,7 @@ impl Consumer<'_> {
         }
     }
 
-    pub(super) fn join(&mut self, owned: Vec<Place>) {
+    pub(super) fn join(&mut self, owned: Vec<PartitionKey>) {
         self.is_assigned = false;
         if let Some(member) = &self.member {
             self.rebalancing_since = Some(Instant::now());
@@ -83,15 +83,16 @@ impl Consumer<'_> {
         self.committed.clear();
     }
 
-    pub(super) fn assign(&mut self, places: Vec<Place>) -> Result<(), Failure> {
+    pub(super) fn assign(&mut self, places: Vec<PartitionKey>) -> Result<(), Failure> {
         self.sink.rebalance_ended();
-        let wanted: BTreeSet<Place> = places.iter().cloned().collect_set();
-        let revoked: Vec<Place> = self.positions.keys().filter(|place| !wanted.contains(*place)).cloned().collect();
+        let wanted: BTreeSet<PartitionKey> = places.iter().cloned().collect_set();
+        let revoked: Vec<PartitionKey> =
+            self.positions.keys().filter(|place| !wanted.contains(*place)).cloned().collect();
         if !revoked.is_empty() {
             self.commit_and_wait()?;
             self.revoke(&revoked);
         }
-        let new: Vec<Place> = wanted.into_iter().filter(|place| !self.positions.contains_key(place)).collect();
+        let new: Vec<PartitionKey> = wanted.into_iter().filter(|place| !self.positions.contains_key(place)).collect();
         self.init_positions(&new)?;
         (self.is_assigned, self.rebalancing_since) = (true, None);
         let Some(member) = &self.member else { return Ok(()) };
@@ -104,14 +105,14 @@ impl Consumer<'_> {
         Ok(())
     }
 
-    pub(super) fn revoke(&mut self, places: &[Place]) {
+    pub(super) fn revoke(&mut self, places: &[PartitionKey]) {
         self.positions.retain(|place, _| !places.contains(place));
         self.queue.retain(|completed| !places.contains(completed.place()));
         self.committed.retain(|place, _| !places.contains(place));
     }
 
-    pub(super) fn offsets_to_commit(&self) -> Vec<(Place, i64)> {
-        let moved = |(place, position): (&Place, &Position)| {
+    pub(super) fn offsets_to_commit(&self) -> Vec<(PartitionKey, i64)> {
+        let moved = |(place, position): (&PartitionKey, &Position)| {
             (self.committed.get(place) != Some(&position.next)).then(|| (place.clone(), position.next))
         };
         self.positions.iter().filter_map(moved).collect()

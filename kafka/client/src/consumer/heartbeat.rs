@@ -1,7 +1,7 @@
 //! The consumer group protocol (KIP-848): the coordinator computes the assignment, and members receive it in heartbeat
 //! responses.
 
-use super::assign::Place;
+use super::assign::PartitionKey;
 use super::member::{CoordinatorLink, Event, GroupSettings, Protocol, Shared};
 use crate::{Client, Error, Topics};
 use protocol::messages::ConsumerGroupHeartbeatRequest;
@@ -27,13 +27,13 @@ pub(super) struct ConsumerProtocolMember {
     epoch: i32,
     interval: Duration,
     topics: Vec<String>,
-    owned: Vec<Place>,
+    owned: Vec<PartitionKey>,
     /// The fields that the next heartbeat must include. The coordinator remembers the others.
     changed: ChangedFields,
     /// Topic names by topic id.
     ids: HashMap<Uuid, String>,
     /// The assignment that was last reported to the consumer.
-    reported: Option<Vec<Place>>,
+    reported: Option<Vec<PartitionKey>>,
 }
 
 /// What changed since the last heartbeat.
@@ -85,7 +85,7 @@ impl ConsumerProtocolMember {
     }
 
     /// Sends one heartbeat. Returns the assignment, if the response has one.
-    fn send_heartbeat(&mut self, link: &mut CoordinatorLink, epoch: i32) -> Result<Option<Vec<Place>>, Error> {
+    fn send_heartbeat(&mut self, link: &mut CoordinatorLink, epoch: i32) -> Result<Option<Vec<PartitionKey>>, Error> {
         let coordinator = link.coordinator()?;
         let answer = link.client.broker(coordinator, &self.request(epoch))?;
         let response = answer.read();
@@ -104,7 +104,11 @@ impl ConsumerProtocolMember {
     }
 
     /// Replaces the assignment's topic ids with names. Omits topics that were deleted in the meantime.
-    fn resolve_topic_names(&mut self, client: &mut Client, assignment: &Assignment) -> Result<Vec<Place>, Error> {
+    fn resolve_topic_names(
+        &mut self,
+        client: &mut Client,
+        assignment: &Assignment,
+    ) -> Result<Vec<PartitionKey>, Error> {
         if assignment.topic_partitions.iter().any(|row| !self.ids.contains_key(&row.topic_id)) {
             let names: Vec<&str> = self.topics.iter().map(String::as_str).collect();
             let cluster = client.metadata(Topics::Named(&names))?;
@@ -115,7 +119,7 @@ impl ConsumerProtocolMember {
     }
 
     /// Returns the assignment only if it differs from the last reported one.
-    fn report_if_changed(&mut self, assignment: Option<Vec<Place>>) -> Option<Vec<Place>> {
+    fn report_if_changed(&mut self, assignment: Option<Vec<PartitionKey>>) -> Option<Vec<PartitionKey>> {
         let assignment = assignment.filter(|assignment| self.reported.as_ref() != Some(assignment))?;
         self.reported = Some(assignment.clone());
         Some(assignment)
@@ -127,8 +131,8 @@ impl Protocol for ConsumerProtocolMember {
         &mut self,
         link: &mut CoordinatorLink,
         topics: &[String],
-        owned: &[Place],
-    ) -> Result<Option<Vec<Place>>, Error> {
+        owned: &[PartitionKey],
+    ) -> Result<Option<Vec<PartitionKey>>, Error> {
         topics.clone_into(&mut self.topics);
         let is_member = self.epoch > 0;
         owned.clone_into(&mut self.owned);
@@ -145,7 +149,7 @@ impl Protocol for ConsumerProtocolMember {
         })
     }
 
-    fn set_owned(&mut self, places: &[Place]) {
+    fn set_owned(&mut self, places: &[PartitionKey]) {
         places.clone_into(&mut self.owned);
         self.changed.owned = true;
     }

@@ -6,7 +6,7 @@
 use super::member::{Event, GroupSettings, Member};
 use super::{Consumer, PAUSE};
 use crate::Settings;
-use crate::progress::Signs;
+use crate::progress::ProgressMode;
 use std::time::{Duration, Instant};
 
 /// How long the first record waits for the coordinator to know the group.
@@ -22,7 +22,7 @@ pub(super) struct Listing {
 
 impl Listing {
     pub(super) fn start(settings: GroupSettings, client: &Settings) -> Self {
-        let quiet = Settings { signs: Signs::None, ..client.clone() };
+        let quiet = Settings { signs: ProgressMode::None, ..client.clone() };
         Listing { member: Member::start(settings.clone(), quiet), settings, topics: Vec::new() }
     }
 }

@@ -11,7 +11,7 @@
 //! ```
 //! The two group protocols are in [`classic`](super::classic) and [`heartbeat`](super::heartbeat).
 
-use super::assign::{Assignor, Place};
+use super::assign::{Assignor, PartitionKey};
 use super::classic::ClassicMember;
 use super::heartbeat::ConsumerProtocolMember;
 use crate::admin::groups::change::commit_request;
@@ -49,9 +49,9 @@ pub struct GroupSettings {
 /// A command from the consumer to the member's thread.
 #[derive(Debug)]
 enum Command {
-    Join { topics: Vec<String>, owned: Vec<Place> },
-    SetOwned(Vec<Place>),
-    Commit(Vec<(Place, i64)>),
+    Join { topics: Vec<String>, owned: Vec<PartitionKey> },
+    SetOwned(Vec<PartitionKey>),
+    Commit(Vec<(PartitionKey, i64)>),
     Leave,
 }
 
@@ -59,7 +59,7 @@ enum Command {
 #[derive(Debug)]
 pub(crate) enum Event {
     /// The member has a new assignment.
-    Assigned(Vec<Place>),
+    Assigned(Vec<PartitionKey>),
     /// The group is rebalancing, and the member must rejoin.
     Rebalance,
     /// The membership was lost. Its partitions may already belong to another member.
@@ -140,17 +140,17 @@ impl Member {
     }
 
     /// Joins or rejoins the group. The result arrives as [`Event::Assigned`].
-    pub(crate) fn join(&self, topics: Vec<String>, owned: Vec<Place>) {
+    pub(crate) fn join(&self, topics: Vec<String>, owned: Vec<PartitionKey>) {
         let _ = self.commands.send(Command::Join { topics, owned });
     }
 
     /// Acknowledges an assignment with the partitions that the consumer now owns.
-    pub(crate) fn set_owned(&self, places: Vec<Place>) {
+    pub(crate) fn set_owned(&self, places: Vec<PartitionKey>) {
         let _ = self.commands.send(Command::SetOwned(places));
     }
 
     /// Commits offsets. The result arrives as [`Event::Committed`].
-    pub(crate) fn commit(&self, offsets: Vec<(Place, i64)>) {
+    pub(crate) fn commit(&self, offsets: Vec<(PartitionKey, i64)>) {
         let _ = self.commands.send(Command::Commit(offsets));
     }
 
@@ -180,10 +180,10 @@ pub(super) trait Protocol {
         &mut self,
         link: &mut CoordinatorLink,
         topics: &[String],
-        owned: &[Place],
-    ) -> Result<Option<Vec<Place>>, Error>;
+        owned: &[PartitionKey],
+    ) -> Result<Option<Vec<PartitionKey>>, Error>;
     /// Records the partitions that the consumer now owns.
-    fn set_owned(&mut self, places: &[Place]);
+    fn set_owned(&mut self, places: &[PartitionKey]);
     /// Sends a heartbeat. Returns an event if the consumer must react to the response.
     fn heartbeat(&mut self, link: &mut CoordinatorLink) -> Option<Event>;
     /// How long until the next heartbeat.
@@ -313,7 +313,7 @@ impl MemberThread<'_> {
         let _ = self.event_sender.send(event);
     }
 
-    fn join(&mut self, topics: &[String], owned: &[Place]) {
+    fn join(&mut self, topics: &[String], owned: &[PartitionKey]) {
         match self.protocol.join(&mut self.link, topics, owned) {
             Ok(places) => {
                 self.next_heartbeat = Some(Instant::now() + self.protocol.interval());
@@ -346,7 +346,7 @@ impl MemberThread<'_> {
         }
     }
 
-    fn commit(&mut self, offsets: &[(Place, i64)]) -> Result<(), Error> {
+    fn commit(&mut self, offsets: &[(PartitionKey, i64)]) -> Result<(), Error> {
         let (member, generation) = self.protocol.identity();
         let request = OffsetCommitRequest {
             generation_id_or_member_epoch: generation,

@@ -18,16 +18,16 @@ pub use self::decode::{each_in_batch, each_record};
 pub(crate) use self::heartbeat::random_id;
 pub use self::member::GroupSettings;
 
-use self::assign::Place;
+use self::assign::PartitionKey;
 use self::decode::{CompletedFetch, Flow};
 use self::fetch::Fetcher;
 use self::listing::Listing;
 use self::member::Member;
 use self::stalls::Stalls;
-use super::record::Consumed;
+use super::record::ConsumerRecord;
 use crate::failure::Failure;
 use crate::topic_filter::TopicFilter;
-use crate::{At, Client, Cluster, CoordinatorKind, FetchLimits};
+use crate::{Client, Cluster, CoordinatorKind, FetchLimits, OffsetSpec};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ pub enum Source {
     /// All partitions of the matching topics, including topics that are created later.
     Matching(TopicFilter),
     /// One partition.
-    Partition(Place),
+    Partition(PartitionKey),
 }
 
 /// `auto.offset.reset`: where to start if there is no committed offset, or the offset is out of range.
@@ -57,7 +57,7 @@ pub enum Reset {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub enum Bound {
-    At(At),
+    At(OffsetSpec),
     Offset(i64),
     /// This many offsets after the log start.
     AfterBegin(i64),
@@ -95,7 +95,7 @@ pub struct Plan {
 /// Receives the consumed records.
 pub trait Sink {
     /// Handles a record. `Ok(false)` stops the consumer.
-    fn take(&mut self, record: &Consumed<'_>) -> Result<bool, Failure>;
+    fn take(&mut self, record: &ConsumerRecord<'_>) -> Result<bool, Failure>;
     /// Flushes the records taken so far, when the consumer is idle or about to commit. Returns `Ok(false)` if the
     /// output is closed.
     fn flush(&mut self) -> Result<bool, Failure>;
@@ -183,12 +183,12 @@ struct Consumer<'a> {
     /// When the metadata was last refreshed, or `None` if it is known to be stale.
     refreshed_at: Option<Instant>,
     subscribed: Vec<String>,
-    positions: BTreeMap<Place, Position>,
+    positions: BTreeMap<PartitionKey, Position>,
     /// Fetched batches that have not been delivered yet.
     queue: VecDeque<CompletedFetch>,
     fetcher: Fetcher,
     stalls: Stalls,
-    committed: BTreeMap<Place, i64>,
+    committed: BTreeMap<PartitionKey, i64>,
     commit_due: Instant,
     is_committing: bool,
     /// Whether the current partitions are assigned, by the group or from metadata. It is false during a rebalance.

@@ -1,6 +1,6 @@
 //! Reports partitions that cannot be read. The consumer keeps retrying, since a failover or a repair may help.
 
-use super::assign::Place;
+use super::assign::PartitionKey;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ const BACKOFF: Duration = Duration::from_secs(1);
 const REPORTED_MAX: usize = 5;
 
 #[derive(Default)]
-pub(super) struct Stalls(BTreeMap<Place, Stall>);
+pub(super) struct Stalls(BTreeMap<PartitionKey, Stall>);
 
 struct Stall {
     reason: String,
@@ -25,7 +25,7 @@ struct Stall {
 
 impl Stalls {
     /// An attempt to read the partition has failed.
-    pub(super) fn fail(&mut self, place: &Place, reason: String, now: Instant) {
+    pub(super) fn fail(&mut self, place: &PartitionKey, reason: String, now: Instant) {
         let first = Stall {
             reason: String::new(),
             began: now,
@@ -44,14 +44,14 @@ impl Stalls {
     }
 
     /// Whether the partition is left out of fetches for now, so that it does not hold up the others.
-    pub(super) fn is_backing_off(&self, place: &Place) -> bool {
+    pub(super) fn is_backing_off(&self, place: &PartitionKey) -> bool {
         self.0
             .get(place)
             .is_some_and(|it| it.last_failed >= it.began + NOTICE_DELAY && it.last_failed.elapsed() < BACKOFF)
     }
 
     /// Ends a partition's stall. Returns a notice if the stall had been reported.
-    pub(super) fn end(&mut self, place: &Place) -> Option<String> {
+    pub(super) fn end(&mut self, place: &PartitionKey) -> Option<String> {
         self.0
             .remove(place)
             .filter(|stall| stall.is_reported)
@@ -59,7 +59,7 @@ impl Stalls {
     }
 
     /// The notices that are due. `offset_of` is `None` for a partition that is no longer read.
-    pub(super) fn poll(&mut self, now: Instant, offset_of: impl Fn(&Place) -> Option<i64>) -> Vec<String> {
+    pub(super) fn poll(&mut self, now: Instant, offset_of: impl Fn(&PartitionKey) -> Option<i64>) -> Vec<String> {
         let (mut notices, mut unnamed) = (Vec::new(), 0);
         self.0.retain(|place @ (topic, partition), stall| {
             let Some(offset) = offset_of(place) else { return false };

@@ -1,6 +1,6 @@
 //! The lag status of a group: that of its worst partition, capped at ERR, with the totals that dashboards show.
 
-use super::rules::{Status, Tolerance, Verdict, judge};
+use super::rules::{Status, Tolerance, Verdict, evaluate};
 use super::window::Partition;
 
 /// The lag evaluation of a whole group.
@@ -21,10 +21,10 @@ pub struct GroupVerdict {
 /// Evaluates a group. The caller sorts `partitions` by topic and index.
 #[must_use]
 #[expect(clippy::cast_precision_loss, reason = "a share of a count of partitions")]
-pub fn judge_group(partitions: &[(String, i32, Partition)], now_ms: i64, tolerance: Tolerance) -> GroupVerdict {
+pub fn evaluate_group(partitions: &[(String, i32, Partition)], now_ms: i64, tolerance: Tolerance) -> GroupVerdict {
     let verdicts: Vec<_> = partitions
         .iter()
-        .map(|(topic, number, partition)| (topic.clone(), *number, judge(partition, now_ms, tolerance)))
+        .map(|(topic, number, partition)| (topic.clone(), *number, evaluate(partition, now_ms, tolerance)))
         .collect();
     let worst = verdicts.iter().map(|(_, _, verdict)| verdict.status).max().unwrap_or(Status::Ok);
     let full = partitions.iter().filter(|(_, _, partition)| partition.window.complete() >= 1.0).count();
@@ -57,7 +57,7 @@ mod tests {
         let good = partition(2, &[(1, 0, 0), (2, 1000, 0)], 3);
         let stopped = partition(4, &[(1, 0, 9), (2, 10, 9)], 9);
         let entries = [("a".to_owned(), 0, good), ("b".to_owned(), 1, stopped)];
-        let verdict = judge_group(&entries, 1500, Tolerance::default());
+        let verdict = evaluate_group(&entries, 1500, Tolerance::default());
         assert_eq!(verdict.status, Status::Err);
         assert_eq!(verdict.partitions[1].2.status, Status::Stop);
         assert_eq!(verdict.partitions[0].2.status, Status::Ok);
@@ -68,12 +68,12 @@ mod tests {
     #[test]
     fn of_equal_lags_the_first_is_named() {
         let entries = [("a".to_owned(), 0, partition(1, &[], 4)), ("a".to_owned(), 1, partition(1, &[], 4))];
-        assert_eq!(judge_group(&entries, 0, Tolerance::default()).max_lag, Some(("a".to_owned(), 0)));
+        assert_eq!(evaluate_group(&entries, 0, Tolerance::default()).max_lag, Some(("a".to_owned(), 0)));
     }
 
     #[test]
     fn a_group_without_partitions_is_ok() {
-        let verdict = judge_group(&[], 0, Tolerance::default());
+        let verdict = evaluate_group(&[], 0, Tolerance::default());
         assert_eq!((verdict.status, verdict.total_lag, verdict.max_lag), (Status::Ok, 0, None));
         assert!(verdict.complete.abs() < f32::EPSILON);
     }

@@ -18,5 +18,7 @@ pub mod rules;
 pub mod verdict;
 pub mod window;
 
-pub use group::{GroupVerdict, judge_group};
+#[doc(hidden)]
+pub use crate::compat::in_lag::*;
+pub use group::{GroupVerdict, evaluate_group};
 pub use window::{Commit, Partition, Window};

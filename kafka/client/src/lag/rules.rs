@@ -3,6 +3,9 @@
 //! Burrow's clock has a resolution of seconds. This one has milliseconds, so that a verdict does not flip at a second
 //! boundary.
 
+#[doc(hidden)]
+pub use crate::compat::in_rules::*;
+
 use super::window::{Commit, Partition};
 use crate::text::counted;
 use std::fmt;
@@ -87,7 +90,7 @@ pub struct Tolerance {
 
 /// Evaluates one partition at `now_ms`.
 #[must_use]
-pub fn judge(partition: &Partition, now_ms: i64, tolerance: Tolerance) -> Verdict {
+pub fn evaluate(partition: &Partition, now_ms: i64, tolerance: Tolerance) -> Verdict {
     let commits = partition.window.commits();
     let complete = partition.window.complete();
     let (status, reason) = if commits.is_empty() {

@@ -33,7 +33,7 @@ fn check(rows: &[Row], broker_offsets: &[i64], current_lag: u64, now_s: i64, all
     assert_eq!(was_lag_zero_lately(commits, broker_offsets), yes.contains('z'), "recent lag");
 
     let partition = Partition { window, broker_offsets: broker_offsets.to_vec(), current_lag };
-    let verdict = judge(&partition, now_ms, Tolerance { allowed_lag, ..Tolerance::default() });
+    let verdict = evaluate(&partition, now_ms, Tolerance { allowed_lag, ..Tolerance::default() });
     assert_eq!(verdict.status, status, "{}", verdict.reason);
 }
 
@@ -94,7 +94,7 @@ fn a_lag_that_never_falls_is_a_warning() {
 
 fn describe(commits: &[Row], current_lag: u64, now_ms: i64) -> String {
     let partition = Partition { window: window(10, commits), broker_offsets: vec![i64::MAX], current_lag };
-    let verdict = judge(&partition, now_ms, Tolerance::default());
+    let verdict = evaluate(&partition, now_ms, Tolerance::default());
     format!("{}: {}", verdict.status, verdict.reason)
 }
 
@@ -135,11 +135,11 @@ fn each_verdict_says_why() {
 fn a_window_that_is_too_empty_is_not_judged() {
     let partition = Partition { window: window(10, &[(1, 0, 9)]), broker_offsets: vec![10], current_lag: 9 };
     let strict = Tolerance { minimum_complete: 0.5, ..Tolerance::default() };
-    let verdict = judge(&partition, 1_000_000, strict);
+    let verdict = evaluate(&partition, 1_000_000, strict);
     assert_eq!((verdict.status, verdict.reason), (Status::Ok, Reason::TooFewCommits { have: 1, slots: 10 }));
-    assert_eq!(judge(&partition, 1_000_000, Tolerance::default()).status, Status::Stop);
+    assert_eq!(evaluate(&partition, 1_000_000, Tolerance::default()).status, Status::Stop);
     let patient = Tolerance { first_ms: 60_000, ..Tolerance::default() };
     for (now_ms, expect) in [(59_000, Status::Ok), (61_000, Status::Stop)] {
-        assert_eq!(judge(&partition, now_ms, patient).status, expect, "{now_ms}");
+        assert_eq!(evaluate(&partition, now_ms, patient).status, expect, "{now_ms}");
     }
 }

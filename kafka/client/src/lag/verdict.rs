@@ -6,10 +6,10 @@
 
 use super::history::{self, Commits, History};
 use super::{Partition, Window};
-use crate::admin::groups::plan::Place;
+use crate::admin::groups::plan::PartitionKey;
 use crate::admin::groups::{lag, read, reset};
 use crate::failure::Failure;
-use crate::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
+use crate::{Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, OffsetSpec};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -38,10 +38,10 @@ pub fn partitions(
     group: &str,
     span: Span,
     now_ms: i64,
-    unavailable: &mut Vec<Place>,
+    unavailable: &mut Vec<PartitionKey>,
 ) -> Result<Vec<(String, i32, Partition)>, Failure> {
     let committed = read::committed(client, group)?;
-    let places: Vec<Place> = committed.keys().cloned().collect();
+    let places: Vec<PartitionKey> = committed.keys().cloned().collect();
     if places.is_empty() {
         return Ok(Vec::new());
     }
@@ -68,13 +68,18 @@ pub fn partitions(
 }
 
 /// The last commits of these partitions, without their lags.
-fn windows(client: &mut Client, group: &str, places: &[Place], span: Span) -> Result<BTreeMap<Place, Window>, Failure> {
+fn windows(
+    client: &mut Client,
+    group: &str,
+    places: &[PartitionKey],
+    span: Span,
+) -> Result<BTreeMap<PartitionKey, Window>, Failure> {
     let of_topic = [(OFFSETS_TOPIC.to_owned(), 0)];
     let cluster = reset::cluster_of(client, &of_topic)?;
     let count = i32::try_from(cluster.require(OFFSETS_TOPIC)?.partitions.len()).unwrap_or(i32::MAX);
     let partition = history::partition_of(group, count);
-    let begin = list_offset(client, &cluster, partition, At::Earliest)?;
-    let end = list_offset(client, &cluster, partition, At::Latest)?;
+    let begin = list_offset(client, &cluster, partition, OffsetSpec::Earliest)?;
+    let end = list_offset(client, &cluster, partition, OffsetSpec::Latest)?;
     let mut scan_records = SCAN_RECORDS_MIN;
     loop {
         let from = end.saturating_sub(scan_records).max(begin);
@@ -87,7 +92,7 @@ fn windows(client: &mut Client, group: &str, places: &[Place], span: Span) -> Re
     }
 }
 
-fn list_offset(client: &mut Client, cluster: &Cluster, partition: i32, at: At) -> Result<i64, Failure> {
+fn list_offset(client: &mut Client, cluster: &Cluster, partition: i32, at: OffsetSpec) -> Result<i64, Failure> {
     let found = client.list_offsets(cluster, &[(OFFSETS_TOPIC, partition, at)], Isolation::ReadUncommitted)?;
     let missing = || Failure::failed(format!("{OFFSETS_TOPIC}-{partition}: the start and end offsets are unavailable"));
     Ok(found.into_iter().next().ok_or_else(missing)?.result?.0)
@@ -124,13 +129,13 @@ fn read_commits(
 fn ends_at(
     client: &mut Client,
     cluster: &Cluster,
-    timestamps: &[(Place, i64)],
-    ends: &BTreeMap<Place, i64>,
-) -> Result<BTreeMap<Place, i64>, Error> {
+    timestamps: &[(PartitionKey, i64)],
+    ends: &BTreeMap<PartitionKey, i64>,
+) -> Result<BTreeMap<PartitionKey, i64>, Error> {
     let wanted: Vec<_> = timestamps
         .iter()
         .filter(|(place, _)| ends.contains_key(place))
-        .map(|((topic, partition), ms)| (topic.as_str(), *partition, At::Time((*ms).max(0))))
+        .map(|((topic, partition), ms)| (topic.as_str(), *partition, OffsetSpec::Time((*ms).max(0))))
         .collect();
     if wanted.is_empty() {
         return Ok(BTreeMap::new());
@@ -150,13 +155,13 @@ fn ends_at(
 pub fn with_lags(
     client: &mut Client,
     cluster: &Cluster,
-    windows: &mut BTreeMap<Place, Window>,
-    ends: &BTreeMap<Place, i64>,
+    windows: &mut BTreeMap<PartitionKey, Window>,
+    ends: &BTreeMap<PartitionKey, i64>,
 ) -> Result<(), Error> {
     let longest = windows.values().map(|window| window.commits().len()).max().unwrap_or(0);
     for slot in 0..longest {
         let timestamp =
-            |(place, window): (&Place, &Window)| Some((place.clone(), window.commits().get(slot)?.timestamp_ms));
+            |(place, window): (&PartitionKey, &Window)| Some((place.clone(), window.commits().get(slot)?.timestamp_ms));
         let timestamps: Vec<_> = windows.iter().filter_map(timestamp).collect();
         let at = ends_at(client, cluster, &timestamps, ends)?;
         for (place, window) in windows.iter_mut() {
@@ -172,11 +177,12 @@ pub fn with_lags(
 fn past_ends(
     client: &mut Client,
     cluster: &Cluster,
-    ends: &BTreeMap<Place, i64>,
+    ends: &BTreeMap<PartitionKey, i64>,
     span: Span,
     now_ms: i64,
-) -> Result<HashMap<Place, Vec<i64>>, Error> {
-    let mut past: HashMap<Place, Vec<i64>> = ends.iter().map(|(place, end)| (place.clone(), vec![*end])).collect();
+) -> Result<HashMap<PartitionKey, Vec<i64>>, Error> {
+    let mut past: HashMap<PartitionKey, Vec<i64>> =
+        ends.iter().map(|(place, end)| (place.clone(), vec![*end])).collect();
     for back in 1..span.slots {
         let ago = millis(span.interval).saturating_mul(i64::try_from(back).unwrap_or(i64::MAX));
         let timestamps: Vec<_> = ends.keys().map(|place| (place.clone(), now_ms.saturating_sub(ago))).collect();

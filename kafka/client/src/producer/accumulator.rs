@@ -15,7 +15,7 @@ use super::send_error::{Recovery, SendError};
 use super::{ProducerSettings, Totals};
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::record::Typed;
+use crate::record::ProducerRecord;
 use protocol::batch::BatchBuilder;
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -79,7 +79,7 @@ impl Accumulator {
     /// Appends a record of about `size` bytes. Returns true if that closed a batch.
     pub(super) fn append(
         &mut self,
-        record: &Typed<'_>,
+        record: &ProducerRecord<'_>,
         size: usize,
         timestamp_ms: i64,
         settings: &ProducerSettings,

@@ -26,7 +26,7 @@ use self::partition::Sticky;
 use self::sender::Sender;
 use self::transaction::Transactions;
 use crate::failure::Failure;
-use crate::record::Typed;
+use crate::record::ProducerRecord;
 use crate::time::now_ms;
 use crate::{Client, Cluster, Error, Topic, Topics};
 use protocol::compress::Codec;
@@ -173,7 +173,9 @@ impl Producer {
             let transactions = self.transactions.insert(Transactions::init(&mut self.client, settings)?);
             self.id_and_epoch = Some(transactions.id_and_epoch);
             self.sender.version_max = transactions.produce_version_max();
-        } else if self.settings.idempotent && self.client.home()?.served().has(ApiKey::InitProducerId) {
+        } else if self.settings.idempotent
+            && self.client.bootstrap_connection()?.supported_versions().has(ApiKey::InitProducerId)
+        {
             self.id_and_epoch = Some(init_producer_id(&mut self.client)?);
         }
         (self.available, self.topic, self.refreshed_at) = (available(&topic), topic, Instant::now());
@@ -216,7 +218,7 @@ impl Producer {
     }
 
     /// The error that currently delays buffered records, if any.
-    pub fn trouble(&self) -> Option<&Failure> {
+    pub fn pending_error(&self) -> Option<&Failure> {
         self.accumulators.values().find_map(Accumulator::pending_error)
     }
 
@@ -235,12 +237,12 @@ impl Producer {
     }
 
     /// Appends a record to its partition's batch. An oversized record fails without affecting later ones.
-    pub fn send(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) {
+    pub fn send(&mut self, record: &ProducerRecord<'_>, timestamp_ms: Option<i64>) {
         self.place(record, timestamp_ms);
     }
 
     /// [`send`](Self::send), which returns the record's partition unless the record is lost at once.
-    pub fn place(&mut self, record: &Typed<'_>, timestamp_ms: Option<i64>) -> Option<i32> {
+    pub fn place(&mut self, record: &ProducerRecord<'_>, timestamp_ms: Option<i64>) -> Option<i32> {
         let size = record.size_bytes();
         if size > self.settings.max_request_size {
             self.too_large(size as u64, None);
@@ -333,7 +335,7 @@ impl Producer {
         self.sender.wait(input, timeout)
     }
 
-    fn choose(&mut self, record: &Typed<'_>) -> i32 {
+    fn choose(&mut self, record: &ProducerRecord<'_>) -> i32 {
         let at = match &record.key {
             Some(key) => partition::for_key(key, u32::try_from(self.topic.partitions.len()).unwrap_or(u32::MAX)),
             None => self.sticky.choose(&self.available),

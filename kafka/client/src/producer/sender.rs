@@ -200,7 +200,7 @@ fn fill(
     totals: &mut Totals,
 ) -> Result<(), Error> {
     let now = Instant::now();
-    while pipe.asked() < settings.in_flight_max && pipe.unsent_bytes() < UNSENT_BYTES_MAX {
+    while pipe.in_flight_count() < settings.in_flight_max && pipe.unsent_bytes() < UNSENT_BYTES_MAX {
         let mut bytes = 0;
         let mut batches = Vec::new();
         for partition in partitions {

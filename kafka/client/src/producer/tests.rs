@@ -5,8 +5,8 @@ use super::accumulator::{Accumulator, ProducerIdAndEpoch};
 use super::batch::RequestId;
 use super::send_error::SendError;
 use super::{Producer, ProducerSettings, Totals};
-use crate::fake::{self, Asked, Peer};
-use crate::record::Typed;
+use crate::fake::{self, Peer, ReceivedRequest};
+use crate::record::ProducerRecord;
 use crate::{Client, Error, Settings};
 use protocol::batch::{BatchView, Limits};
 use protocol::compress::Codec;
@@ -43,8 +43,8 @@ fn settings() -> ProducerSettings {
     }
 }
 
-fn typed(value: &str) -> Typed<'_> {
-    Typed { key: None, value: Some(Cow::Borrowed(value.as_bytes())), headers: Vec::new() }
+fn typed(value: &str) -> ProducerRecord<'_> {
+    ProducerRecord { key: None, value: Some(Cow::Borrowed(value.as_bytes())), headers: Vec::new() }
 }
 
 /// A batch as `id:sequence values`.
@@ -260,7 +260,7 @@ impl Model {
 }
 
 /// Handles a Produce request, with a fault in three of eight cases. Returning false closes the connection.
-fn produce(model: &Mutex<Model>, peer: &mut Peer, asked: &Asked) -> bool {
+fn produce(model: &Mutex<Model>, peer: &mut Peer, asked: &ReceivedRequest) -> bool {
     assert_eq!(asked.key, ApiKey::Produce);
     let request = ProduceRequest::decode(&mut asked.body(), asked.version).expect("a request");
     let mut model = model.lock().expect("the model");

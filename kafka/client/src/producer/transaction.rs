@@ -37,7 +37,7 @@ pub(super) struct Transactions {
 impl Transactions {
     /// Fences earlier producers with the same transactional id.
     pub(super) fn init(client: &mut Client, settings: &TransactionSettings) -> Result<Self, Error> {
-        let home = client.home()?.address().clone();
+        let home = client.bootstrap_connection()?.address().clone();
         let is_version_2 = client.hello(&home)?.finalized.get("transaction.version").is_some_and(|level| *level >= 2);
 
         let mut coordinator = Coordinator { transactional_id: settings.id.clone(), broker: None };

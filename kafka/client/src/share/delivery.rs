@@ -2,7 +2,7 @@
 
 use crate::consumer::each_in_batch;
 use crate::failure::Failure;
-use crate::record::Consumed;
+use crate::record::ConsumerRecord;
 use protocol::batch::iter_batches;
 use protocol::messages::share_fetch::{AcknowledgementBatch, AcquiredRecords, PartitionData};
 
@@ -21,7 +21,7 @@ pub enum Acknowledge {
 const GAP: i8 = 0;
 
 /// Takes a record and its delivery count.
-pub type Handler<'a> = &'a mut dyn FnMut(&Consumed<'_>, i16) -> Acknowledge;
+pub type Handler<'a> = &'a mut dyn FnMut(&ConsumerRecord<'_>, i16) -> Acknowledge;
 
 /// One partition's acknowledgements, in ascending order.
 #[derive(Debug, Default)]

@@ -168,7 +168,7 @@ impl ShareConsumer {
 
     fn send(&mut self, leader: i32, partitions: Vec<PartitionId>, max_records: i32) -> Result<(), Error> {
         let session = match self.sessions.entry(leader) {
-            Entry::Occupied(session) if session.get().pipe.asked() > 0 => return Ok(()),
+            Entry::Occupied(session) if session.get().pipe.in_flight_count() > 0 => return Ok(()),
             Entry::Occupied(session) => session.into_mut(),
             Entry::Vacant(vacant) => vacant.insert(Session::new(self.client.pipe(leader)?)),
         };

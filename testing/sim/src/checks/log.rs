@@ -1,7 +1,7 @@
 //! The model of a partition's log, as producers and consumers have observed it. Every replica must be a copy of it.
 
 use super::compaction::Keys;
-use super::{BatchKey, Checked, Place, RecordId, Violation, ensure};
+use super::{BatchKey, Checked, RecordId, TopicPartition, Violation, ensure};
 use crate::clients::admin::{FOREVER, RECREATED_TOPIC};
 use crate::clients::configs::ALTERED_RETENTION_BYTES;
 use crate::clients::tiering::{DELETE_ON_DISABLE, ENABLE};
@@ -126,8 +126,8 @@ impl Log {
         }
     }
 
-    pub(crate) fn place(&self) -> Place {
-        Place(self.topic.clone(), self.index)
+    pub(crate) fn place(&self) -> TopicPartition {
+        TopicPartition(self.topic.clone(), self.index)
     }
 
     /// False if a delayed request that has only the topic's name could reach a later topic.

@@ -20,7 +20,7 @@ pub(crate) use record::RecordId;
 pub(crate) use share::{DELIVERY_LIMIT, Exchange, LOCK_MS, SharePartition};
 pub(crate) use tier::Tier;
 pub(crate) use violation::name_of;
-pub use violation::{Place, Violation};
+pub use violation::{TopicPartition, Violation};
 
 /// The error is a [`Violation`], or the text of a [`Violation::Invariant`].
 pub(crate) type Checked<T = ()> = Result<T, Box<dyn std::error::Error>>;

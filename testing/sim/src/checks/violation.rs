@@ -6,9 +6,9 @@ use std::fmt;
 
 /// A partition, as in `orders-3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place(pub String, pub i32);
+pub struct TopicPartition(pub String, pub i32);
 
-impl fmt::Display for Place {
+impl fmt::Display for TopicPartition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.0, self.1)
     }
@@ -20,45 +20,45 @@ impl fmt::Display for Place {
 pub enum Violation {
     /// Acknowledged records are gone.
     #[error("{at}: records up to {promised} were acknowledged or read, it ends at {end}")]
-    Lost { at: Place, promised: i64, end: i64 },
+    Lost { at: TopicPartition, promised: i64, end: i64 },
     /// Bit rot was mistaken for an unacknowledged tail.
     #[error(
         "{at}: a bit has flipped in what was flushed up to {kept_below}, and a batch was put at {base} instead of it"
     )]
-    Replaced { at: Place, kept_below: i64, base: i64 },
+    Replaced { at: TopicPartition, kept_below: i64, base: i64 },
     /// A batch is in the log twice.
     #[error("{at}: {batch} is at {first} and at {second}")]
-    Duplicate { at: Place, batch: BatchKey, first: i64, second: i64 },
+    Duplicate { at: TopicPartition, batch: BatchKey, first: i64, second: i64 },
     /// Two batches of one producer are not in the order in which they were sent.
     #[error("{at}: {batch} is at {base}, out of the order in which its producer sent")]
-    Reordered { at: Place, batch: BatchKey, base: i64 },
+    Reordered { at: TopicPartition, batch: BatchKey, base: i64 },
     /// The log has records that no producer sent to it.
     #[error("{at}: at {offset} is a batch that nobody sent: {what}")]
-    Phantom { at: Place, offset: i64, what: String },
+    Phantom { at: TopicPartition, offset: i64, what: String },
     /// One offset has two contents.
     #[error("{at}: {offset} was {first} and is {second}")]
-    Conflict { at: Place, offset: i64, first: BatchKey, second: BatchKey },
+    Conflict { at: TopicPartition, offset: i64, first: BatchKey, second: BatchKey },
     /// A fetch skipped or repeated records.
     #[error("{at}: a poll from {expected} went on with {got}")]
-    Skipped { at: Place, expected: i64, got: i64 },
+    Skipped { at: TopicPartition, expected: i64, got: i64 },
     /// A search by timestamp missed the first matching record.
     #[error("{at}: since {since_ms} a record at {known} is known, the answer is {got}, of {time_ms}")]
-    TimePassed { at: Place, since_ms: i64, known: i64, got: i64, time_ms: i64 },
+    TimePassed { at: TopicPartition, since_ms: i64, known: i64, got: i64, time_ms: i64 },
     /// The newest record of a key is gone from a compacted topic.
     #[error("{at}: the newest record of key {key}, at {offset}, is gone")]
-    ValueLost { at: Place, key: u8, offset: i64 },
+    ValueLost { at: TopicPartition, key: u8, offset: i64 },
     /// A key's tombstone has expired, and an older record of that key is still served.
     #[error("{at}: key {key} was deleted at {deleted}, and its record at {offset} is back")]
-    ValueBack { at: Place, key: u8, deleted: i64, offset: i64 },
+    ValueBack { at: TopicPartition, key: u8, deleted: i64, offset: i64 },
     /// The high watermark went back.
     #[error("{at}: the high watermark went from {from} back to {to}")]
-    WatermarkWentBack { at: Place, from: i64, to: i64 },
+    WatermarkWentBack { at: TopicPartition, from: i64, to: i64 },
     /// Records past the high watermark were served.
     #[error("{at}: a batch up to {last} was served, the high watermark is {high}")]
-    PastWatermark { at: Place, last: i64, high: i64 },
+    PastWatermark { at: TopicPartition, last: i64, high: i64 },
     /// The log start offset decreased, or passed what any request or retention allows.
     #[error("{at}: the log start went from {from} to {to}, at most {allowed} was asked for")]
-    Start { at: Place, from: i64, to: i64, allowed: i64 },
+    Start { at: TopicPartition, from: i64, to: i64, allowed: i64 },
     /// A topic that was created is missing.
     #[error("topic {0} was created and is gone")]
     TopicLost(String),
@@ -70,19 +70,19 @@ pub enum Violation {
     Config { topic: String, known: String, got: String },
     /// A committed offset went back.
     #[error("group {group}, {at}: {acknowledged} was committed, {got} came back (at most {issued} was asked for)")]
-    OffsetWentBack { group: String, at: Place, acknowledged: i64, issued: i64, got: i64 },
+    OffsetWentBack { group: String, at: TopicPartition, acknowledged: i64, issued: i64, got: i64 },
     /// A group without members has other offsets than were last committed.
     #[error("group {group}, {at}: {known:?} was committed, {got:?} came back")]
-    Ledger { group: String, at: Place, known: Vec<Option<i64>>, got: Option<i64> },
+    OffsetMismatch { group: String, at: TopicPartition, known: Vec<Option<i64>>, got: Option<i64> },
     /// A group with committed offsets is not listed.
     #[error("group {0} has committed offsets and is not listed")]
     GroupLost(String),
     /// A log is in no log directory, in two, or not in the one that it was moved to.
     #[error("{at}: {what}")]
-    Folder { at: Place, what: String },
+    LogDir { at: TopicPartition, what: String },
     /// An admin request got a wrong response.
     #[error("{who}: {what} says {got}")]
-    Told { who: String, what: &'static str, got: String },
+    WrongResponse { who: String, what: &'static str, got: String },
     /// Two members of one generation own a partition.
     #[error("group {group}, generation {generation}: partition {partition} belongs to {first} and to {second}")]
     TwoOwners { group: String, generation: i32, partition: i32, first: String, second: String },
@@ -97,16 +97,16 @@ pub enum Violation {
     Zombie { group: String, old: i32, current: i32 },
     /// The broker has lost an idempotent producer's last sequence.
     #[error("{at}: {batch} follows what was acknowledged, the answer is {code}")]
-    SequenceForgotten { at: Place, batch: BatchKey, code: ErrorCode },
+    SequenceForgotten { at: TopicPartition, batch: BatchKey, code: ErrorCode },
     /// A producer id was allocated twice.
     #[error("producer id {0} was given out twice")]
     ProducerIdTwice(i64),
     /// The responses on a connection are not in the order of the requests.
     #[error("{who}: the answer to request {expected} was due, request {got} was answered")]
-    AnswersOutOfOrder { who: String, expected: i32, got: i32 },
+    ResponsesOutOfOrder { who: String, expected: i32, got: i32 },
     /// A response is malformed.
     #[error("{who}: {what}: {error}")]
-    Answer { who: String, what: &'static str, error: String },
+    MalformedResponse { who: String, what: &'static str, error: String },
     /// No fault explains an error code.
     #[error("{who}: {what} was answered by {code}")]
     Code { who: String, what: &'static str, code: String },

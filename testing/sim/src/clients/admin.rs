@@ -5,7 +5,7 @@ use super::ledger::LEDGER_TOPIC;
 use super::router::Router;
 use super::{configs, member, tiering};
 use crate::actor::{Actor, WAIT_TIMEOUT_MS};
-use crate::checks::{Checked, Config, Place, Topic, TopicState, Violation, ensure, key_of};
+use crate::checks::{Checked, Config, Topic, TopicPartition, TopicState, Violation, ensure, key_of};
 use crate::faults::single_node;
 use crate::plan::Feature;
 use broker::config::Values;
@@ -121,7 +121,10 @@ pub(crate) async fn audit(me: &mut Actor) -> Checked {
             attempts += 1;
         }
         let end = me.scene.log(key).committed;
-        ensure!(end <= attempts, Violation::Folder { at: Place(name, 0), what: format!("a new log ends at {end}") });
+        ensure!(
+            end <= attempts,
+            Violation::LogDir { at: TopicPartition(name, 0), what: format!("a new log ends at {end}") }
+        );
     }
     Ok(())
 }

@@ -76,7 +76,7 @@ async fn check(me: &mut Actor, api: ApiKey, key: PartitionKey) -> Checked<bool> 
 }
 
 fn wrong(me: &Actor, got: impl std::fmt::Debug) -> Violation {
-    Violation::Told { who: me.name.clone(), what: me.last_api, got: format!("{got:?}") }
+    Violation::WrongResponse { who: me.name.clone(), what: me.last_api, got: format!("{got:?}") }
 }
 
 async fn versions(me: &mut Actor, to: i32) -> Checked<bool> {

@@ -37,7 +37,7 @@ pub(super) async fn move_replica(me: &mut Actor, to: i32, key: PartitionKey) -> 
 pub(crate) async fn await_moves(me: &mut Actor) -> Checked {
     let deadline = me.now().plus_millis(MOVES_MS);
     for id in me.scene.ids() {
-        while me.scene.plan.has(Feature::Folders) && !describe(me, id).await? {
+        while me.scene.plan.has(Feature::LogDirMoves) && !describe(me, id).await? {
             ensure!(me.now() < deadline, "stuck: node {id} does not finish its moves between log directories");
             me.sleep(200).await;
         }
@@ -82,7 +82,7 @@ pub(super) async fn describe(me: &mut Actor, id: i32) -> Checked<bool> {
         };
         ensure!(
             is_right || log.is_damaged,
-            Violation::Folder { at: log.place(), what: format!("node {id} has {copies:?}") }
+            Violation::LogDir { at: log.place(), what: format!("node {id} has {copies:?}") }
         );
     }
     Ok(is_settled)

@@ -39,7 +39,7 @@ pub(crate) fn spawn(me: &mut Actor) {
     if plan.has(Feature::Tails) {
         Actor::spawn(scene, "the hasty producer", |me| producer::plain(me, &[1]));
     }
-    if plan.has(Feature::Careless) {
+    if plan.has(Feature::SequenceReuse) {
         Actor::spawn(scene, "the careless producer", producer::careless::produce);
     }
     if plan.has(Feature::Consumers) || !plan.is_single() {
@@ -69,7 +69,7 @@ pub(crate) fn spawn(me: &mut Actor) {
     if plan.has(Feature::Commits) || plan.has(Feature::Operator) {
         Actor::spawn(scene, "the committer", offsets::commit_and_delete);
     }
-    if plan.has(Feature::Rules) {
+    if plan.has(Feature::Acls) {
         Actor::spawn(scene, "the host", guest::manage_acls);
     }
     if plan.has(Feature::Transactions) {

@@ -133,7 +133,7 @@ impl Offsets {
                 .map(|it| it.committed_offset)
                 .filter(|it| *it >= 0);
             let known = vec![self.acknowledged.get(&key).copied(), changed.get(&key).copied()];
-            ensure!(known.contains(&got), Violation::Ledger { group: self.group.to_owned(), at, known, got });
+            ensure!(known.contains(&got), Violation::OffsetMismatch { group: self.group.to_owned(), at, known, got });
         }
         Ok(true)
     }

@@ -65,7 +65,7 @@ async fn change(me: &mut Actor, operation: Feature) -> Checked {
             me.send(to, 2, &ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms })
         }
         Feature::DeleteRecords if state.leader >= 0 => return delete_records(me, state.leader, key_of(state)).await,
-        Feature::Folders => return log_dirs::move_replica(me, to, key_of(state)).await,
+        Feature::LogDirMoves => return log_dirs::move_replica(me, to, key_of(state)).await,
         Feature::Throttles => {
             let (side, replicas) = (me.pick(&["leader", "follower"]), me.pick(&["*", "*", ""]));
             let resources = vec![

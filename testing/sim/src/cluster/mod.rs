@@ -4,9 +4,9 @@
 
 pub mod process;
 
-pub use crate::{BatchKey, Feature, Finding, Place, Summary, Violation};
+pub use crate::{BatchKey, Feature, Finding, Summary, TopicPartition, Violation};
 
-use crate::campaign::{self, Done, Found};
+use crate::campaign::{self, RunFailure, RunStats};
 use std::collections::BTreeSet;
 
 /// The fields of a [`crate::Plan`] that apply to one node.
@@ -54,13 +54,13 @@ pub fn run(plan: &Plan, report: &mut dyn FnMut(&str)) -> Result<Summary, Box<Fin
 }
 
 /// Runs a plan; a panic is a finding.
-#[deprecated = "use `sim::campaign::caught_nodes`"]
-pub fn caught_plan(plan: &Plan) -> Result<Done, Found> {
-    campaign::caught_nodes(&plan.widen())
+#[deprecated = "use `sim::campaign::run_guarded`"]
+pub fn caught_plan(plan: &Plan) -> Result<RunStats, RunFailure> {
+    campaign::run_guarded(&plan.widen())
 }
 
 /// The smallest plan that fails in the same way.
 #[deprecated = "use `sim::campaign::minimize`"]
-pub fn shrink(plan: &Plan, report: &dyn Fn(&str)) -> Option<(Plan, Found)> {
+pub fn shrink(plan: &Plan, report: &dyn Fn(&str)) -> Option<(Plan, RunFailure)> {
     campaign::minimize(&plan.widen(), report).map(|(least, found)| (Plan::narrow(least), found))
 }

@@ -13,7 +13,7 @@ pub(super) const DISK_ERRORS: [Chance; 3] = [Chance::ReadError, Chance::WriteErr
 
 pub(crate) async fn inject(mut me: Actor) -> Checked {
     let is_single = me.scene.plan.is_single();
-    let mut faults: Vec<_> = me.scene.plan.features.range(Feature::Kill..Feature::Rot).copied().collect();
+    let mut faults: Vec<_> = me.scene.plan.features.range(Feature::Kill..Feature::BitRot).copied().collect();
     // A single node has these throughout the run.
     faults.retain(|fault| !(is_single && matches!(fault, Feature::DiskErrors | Feature::Resets)));
     // An upload needs a leader that lasts for a while.
@@ -34,7 +34,7 @@ pub(crate) async fn inject(mut me: Actor) -> Checked {
         me.scene.count_fault(format!("{fault:?}"));
         me.scene.disruption_count.update(|count| count + 1);
         match fault {
-            Feature::Relay => kill_in_sequence(&mut me, id).await,
+            Feature::SuccessiveKills => kill_in_sequence(&mut me, id).await,
             Feature::Partitions if is_single => stall_client(&mut me, 4 * ms).await,
             Feature::StuckDisk => inject_disk_fault(&mut me, fault, id, 4 * ms).await,
             Feature::Partitions | Feature::OneWay => partition_network(&mut me, fault, id, ms).await,

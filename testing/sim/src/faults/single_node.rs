@@ -82,15 +82,18 @@ pub(crate) fn while_down(scene: &Scene, mut ended: Ended) -> Checked {
         return Ok(());
     }
 
-    if plan.has(Feature::Rot) && rng.below(3) == 0 {
+    if plan.has(Feature::BitRot) && rng.below(3) == 0 {
         flip_bit(scene, rng)?;
     }
-    let logs =
-        if plan.has(Feature::Hands) && rng.below(3) == 0 { Vec::from_iter(segments(&scene.world)) } else { Vec::new() };
+    let logs = if plan.has(Feature::ManualEdits) && rng.below(3) == 0 {
+        Vec::from_iter(segments(&scene.world))
+    } else {
+        Vec::new()
+    };
     if !logs.is_empty() {
         let (directory, files) = pick(rng, &logs);
         if let Some(newest) = files.last().filter(|_| rng.coin()) {
-            record_damage(scene, Feature::Hands, newest);
+            record_damage(scene, Feature::ManualEdits, newest);
             scene.world.remove_file(newest)?;
         } else if scene.world.link_folder(&directory, format!("/elsewhere/{starts}/log")).is_ok() {
             tracing::info!("{} is a symbolic link now", directory.display());
@@ -159,7 +162,7 @@ fn flip_bit(scene: &Scene, rng: &mut Rng) -> Checked {
         let (path, size) = pick(rng, &files);
         let span = pick(rng, &[size, TAIL_BYTES.min(size)]);
         scene.world.flip_bit(&path, size - 1 - rng.below(span), rng.below(8) as u8)?;
-        record_damage(scene, Feature::Rot, &path);
+        record_damage(scene, Feature::BitRot, &path);
     }
     Ok(())
 }

@@ -191,7 +191,9 @@ fn name_of(loss: &ConnectionError) -> Result<&'static str, Violation> {
         ConnectionError::TimedOut => Ok("QuicTimeout"),
         ConnectionError::LocallyClosed | ConnectionError::ApplicationClosed(_) => Ok("QuicClose"),
         ConnectionError::ConnectionClosed(close) if refusals.contains(&close.error_code) => Ok("QuicRefusal"),
-        _ => Err(Violation::Answer { who: "a gateway".to_owned(), what: "a packet", error: loss.to_string() }),
+        _ => {
+            Err(Violation::MalformedResponse { who: "a gateway".to_owned(), what: "a packet", error: loss.to_string() })
+        }
     }
 }
 

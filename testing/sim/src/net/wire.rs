@@ -66,7 +66,7 @@ impl Link {
 
     /// The next response's request and frame, once the frame is complete.
     pub(crate) fn poll(&mut self, who: &str) -> Result<Option<(InFlight, Vec<u8>)>, Violation> {
-        let bad = |what: &'static str, error: String| Violation::Answer { who: who.to_owned(), what, error };
+        let bad = |what: &'static str, error: String| Violation::MalformedResponse { who: who.to_owned(), what, error };
         let new = self.peer.read();
         let mut rest = &new[..];
         while let Some(frame) = self.incoming.take(&mut rest).map_err(|error| bad("a frame", error.to_string()))? {
@@ -79,7 +79,7 @@ impl Link {
         match in_flight.body(&frame) {
             Ok(_) => Ok(Some((in_flight, frame))),
             Err(AnswerError::OtherRequest { got, expected }) => {
-                Err(Violation::AnswersOutOfOrder { who: who.to_owned(), expected, got })
+                Err(Violation::ResponsesOutOfOrder { who: who.to_owned(), expected, got })
             }
             Err(AnswerError::Unreadable(error)) => Err(bad(in_flight.key.name(), error.to_string())),
         }

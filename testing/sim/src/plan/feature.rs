@@ -9,6 +9,8 @@ use std::str::FromStr;
 
 /// A part of the workload, or a fault. The order matters: ranges of it select the operator's changes and the kinds of
 /// faults.
+///
+/// A feature's name may seed its random stream, so a renamed variant keeps its name on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Feature {
     /// Producers that send each batch once, with any `acks`.
@@ -38,7 +40,8 @@ pub enum Feature {
     /// The cluster begins as a single node.
     Growth,
     /// A producer that reuses its sequences after any error, as KafkaJS does.
-    Careless,
+    #[value(name = "careless")]
+    SequenceReuse,
     /// Topics with tiered storage and a short local retention. Some enable it while they have records.
     Tiered,
     /// Tiered storage is disabled for topics, and enabled again.
@@ -62,7 +65,8 @@ pub enum Feature {
     /// Writes are silently corrupted, misdirected or dropped.
     DiskDamage,
     /// While the node is down, a newest segment is deleted or a partition's directory is replaced by a symbolic link.
-    Hands,
+    #[value(name = "hands")]
+    ManualEdits,
     /// The balancer, rebalances, replication factor changes and maintenance mode.
     Balancer,
     /// Producers with acks=1, which leave tails that no follower has.
@@ -72,7 +76,8 @@ pub enum Feature {
     /// Transactions of both protocols, with offsets in them.
     Transactions,
     /// An authorizer, and a user who logs in and whose rights come and go.
-    Rules,
+    #[value(name = "rules")]
+    Acls,
     /// Topics with retention by size or time.
     Retention,
     /// Topics that keep the newest record of each key.
@@ -86,7 +91,8 @@ pub enum Feature {
     /// Records are deleted by request.
     DeleteRecords,
     /// Replicas are moved between the data folders of their nodes.
-    Folders,
+    #[value(name = "folders")]
+    LogDirMoves,
     /// Replicas outside the ISR are copied at a limited rate.
     Throttles,
     /// `min.insync.replicas` is altered.
@@ -102,7 +108,8 @@ pub enum Feature {
     /// A clean stop.
     Restart,
     /// A node that has fallen behind returns just as a leader is killed, several times in a row.
-    Relay,
+    #[value(name = "relay")]
+    SuccessiveKills,
     /// A process stands still.
     Pause,
     /// Nothing passes between some nodes and the others, or between a single node and a client.
@@ -126,11 +133,13 @@ pub enum Feature {
     /// Reads, writes and flushes fail.
     DiskErrors,
     /// A bit of a segment flips at rest.
-    Rot,
+    #[value(name = "rot")]
+    BitRot,
     /// A disk is replaced by an empty one.
     Wipe,
     /// A disk is replaced by an earlier copy of itself.
-    Yesterday,
+    #[value(name = "yesterday")]
+    StaleDisk,
     /// All machines lose power, and one has corrupt batches at the end of its logs.
     CorruptTails,
     /// The oldest segment files of a stopped node are deleted.
@@ -191,7 +200,7 @@ impl Feature {
         Feature::FullDisk,
         Feature::DiskErrors,
         Feature::DiskDamage,
-        Feature::Rot,
+        Feature::BitRot,
         Feature::Wipe,
         Feature::PacketLoss,
         Feature::Resets,
@@ -202,10 +211,10 @@ impl Feature {
         Feature::Compaction,
         Feature::ConfigChanges,
         Feature::Operator,
-        Feature::Folders,
+        Feature::LogDirMoves,
         Feature::Migration,
         Feature::OldClients,
-        Feature::Hands,
+        Feature::ManualEdits,
         Feature::Quic,
         Feature::BadDatagrams,
         Feature::AddressChanges,
@@ -215,11 +224,12 @@ impl Feature {
     pub fn applies_to(self, nodes: usize) -> bool {
         use Feature::*;
         match self {
-            WeakDurability | Quic | BadDatagrams | AddressChanges | PacketLoss | DiskDamage | Hands | StuckDisk => {
-                nodes == 1
+            WeakDurability | Quic | BadDatagrams | AddressChanges | PacketLoss | DiskDamage | ManualEdits
+            | StuckDisk => nodes == 1,
+            Growth | SequenceReuse | Balancer | Reassignments | Throttles | MinIsr | SuccessiveKills | OneWay => {
+                nodes > 1
             }
-            Growth | Careless | Balancer | Reassignments | Throttles | MinIsr | Relay | OneWay => nodes > 1,
-            _ => self < Yesterday || nodes > 1,
+            _ => self < StaleDisk || nodes > 1,
         }
     }
 }
@@ -266,14 +276,14 @@ pub(super) fn draw_for_one_node(seed: u64, rng: &mut Rng) -> BTreeSet<Feature> {
         Plain | Idempotent | Consumers | BadDatagrams | AddressChanges => 80,
         Kill | PowerCut | Operator => 60,
         DiskErrors | FullDisk | StuckDisk | Transactions => 25,
-        Hands | Rules | Resharding => 20,
-        DiskDamage | Rot => 15,
+        ManualEdits | Acls | Resharding => 20,
+        DiskDamage | BitRot => 15,
         Quic => 12,
         Wipe => 4,
         _ => 40,
     };
     let shared = Feature::ALL.into_iter().take_while(|it| *it != Moves);
-    let own = Feature::ALL.into_iter().skip_while(|it| *it != Moves).chain([Transactions, Rules, Resharding]);
+    let own = Feature::ALL.into_iter().skip_while(|it| *it != Moves).chain([Transactions, Acls, Resharding]);
     let mut features = BTreeSet::from_iter(shared.filter(|it| rng.below(100) < percent(it)));
     features.extend(own.filter(|it| has_own_draw(seed, &it.to_string().replace('-', " "), percent(it))));
     features.extend(has_share_groups(seed).then_some(ShareGroups));
@@ -295,12 +305,12 @@ pub(super) fn draw_for_several_nodes(seed: u64, rng: &mut Rng) -> BTreeSet<Featu
         ShareGroups => has_share_groups(seed),
         WrongClock => seed >= 4_000_000 && has_own_draw(seed, "wrong clock", 15),
         Growth => seed >= 4_000_000 && has_own_draw(seed, "growth", 10),
-        Careless => seed >= 4_000_000 && has_own_draw(seed, "careless", 50),
-        Rules => stream(seed, "rules").below(3) == 0,
+        SequenceReuse => seed >= 4_000_000 && has_own_draw(seed, "careless", 50),
+        Acls => stream(seed, "rules").below(3) == 0,
         Groups | Migration => has_own_draw(seed, &format!("{it:?}"), 55),
-        it if !(Tails..=Yesterday).contains(&it) => has_own_draw(seed, &format!("{it:?}"), 15),
+        it if !(Tails..=StaleDisk).contains(&it) => has_own_draw(seed, &format!("{it:?}"), 15),
         it if it < Kill => rng.below(100) < 55,
-        it if it < Rot => rng.below(100) < 35,
+        it if it < BitRot => rng.below(100) < 35,
         _ => rng.below(100) < 15,
     };
     Feature::value_variants().iter().copied().filter(|it| it.applies_to(3)).filter(is_drawn).collect()

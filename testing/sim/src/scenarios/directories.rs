@@ -18,7 +18,7 @@ pub(crate) fn duplicate_does_not_take_over() -> Checked {
 }
 
 pub(crate) fn old_copy_of_one_disk_does_not_lead() -> Checked {
-    run(&[Feature::Folders], async |mut me| {
+    run(&[Feature::LogDirMoves], async |mut me| {
         create(&mut me, &[1, 2, 3], &[]).await?;
         make(&mut me, Mistake::OldDisk).await
     })

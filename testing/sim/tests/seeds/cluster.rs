@@ -1,7 +1,7 @@
 //! A few seeds of a whole node. They test the guarantees to clients under random faults, and that a seed determines its
 //! run.
 
-use sim::campaign::caught_nodes;
+use sim::campaign::run_guarded;
 use sim::{Feature, Plan, simulate};
 
 /// Short enough for a debug build.
@@ -39,7 +39,7 @@ fn different_seeds_have_different_traces() {
 #[test]
 #[ignore = "full tier: the quick tier's simulator run has the first seeds"]
 fn a_dozen_seeds_violate_no_invariant() {
-    let findings: Vec<String> = (1..=12).filter_map(|seed| caught_nodes(&brief(seed)).err()).map(|f| f.text).collect();
+    let findings: Vec<String> = (1..=12).filter_map(|seed| run_guarded(&brief(seed)).err()).map(|f| f.text).collect();
     assert!(findings.is_empty(), "{}", findings.join("\n"));
     assert!(marks::reached().contains(&"quorum: a single node trimmed its metadata log"));
 }
@@ -100,5 +100,5 @@ fn the_first_seeds_have_both_transports() {
 fn the_single_node_interface_runs_the_same_plan() {
     let old = sim::cluster::Plan { seconds: 0, ..sim::cluster::Plan::draw(2) };
     let new = Plan { seconds: 0, ..Plan::of_one_node(2) };
-    assert_eq!(sim::campaign::caught_plan(&old).unwrap(), caught_nodes(&new).unwrap());
+    assert_eq!(sim::campaign::caught_plan(&old).unwrap(), run_guarded(&new).unwrap());
 }

@@ -91,7 +91,7 @@ pub fn run(args: &ElectionArgs, io: &mut Io<'_>) -> Outcome {
     let mut failures = Vec::new();
     for (partition, error) in failed.into_iter().filter_map(|(partition, error)| Some((partition, error?))) {
         let class = java::exception_class(error.code().unwrap_or(ErrorCode::UnknownServerError));
-        writeln!(io.out, "Error completing {what} for partition: {partition}: {class}: {}", error.words())?;
+        writeln!(io.out, "Error completing {what} for partition: {partition}: {class}: {}", error.broker_message())?;
         failures.push(error.into());
     }
     if args.check {

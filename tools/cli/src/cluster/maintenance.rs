@@ -6,7 +6,7 @@ use super::{POLL, TopicPartition, election, joined, with_retries};
 use crate::client::{Client, Cluster, Error, Partition, Topics};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::{ClusterArgs, Output, print_json, signs};
+use crate::options::{ClusterArgs, Output, print_json, progress_mode};
 use crate::progress::{Progress, bytes, counted};
 use clap::{Args, ValueEnum};
 use client::admin::{balancing, log_dirs};
@@ -78,7 +78,7 @@ impl MaintenanceArgs {
         } else if self.no_wait {
             ("running", "will move")
         } else {
-            self.wait(client, &Progress::begin(signs(io), "moving leaderships"))?;
+            self.wait(client, &Progress::begin(progress_mode(io), "moving leaderships"))?;
             ("complete", "moved")
         };
 
@@ -132,7 +132,7 @@ impl MaintenanceArgs {
                         .hint("maintenance is off; the leaderships return with the next preferred leader election")
                 })?;
             }
-            progress.say(if cluster.brokers.iter().all(|broker| broker.id != node) {
+            progress.set_message(if cluster.brokers.iter().all(|broker| broker.id != node) {
                 format!("waiting for broker {node} to start")
             } else if !behind.is_empty()
                 && let Ok(left) = self.lag_bytes(client, &cluster, &behind)

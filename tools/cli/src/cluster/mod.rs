@@ -21,7 +21,7 @@ mod usable;
 use crate::client::{Client, Error};
 use crate::failure::{Failure, Outcome};
 use crate::progress::Progress;
-use client::admin::health::Picture;
+use client::admin::health::ClusterSnapshot;
 use client::text::{joined, plural};
 use client::{TopicPartition, grouped};
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ fn with_retries<T>(client: &mut Client, mut call: impl FnMut(&mut Client) -> Res
         match call(client) {
             Err(error) if error.is_transient() && start.elapsed() < OUTAGE_MAX => {
                 let progress = progress.get_or_insert_with(|| Progress::begin(client.settings().signs, ""));
-                progress.say(format!("waiting for the cluster: {}", error.to_string().replace("\n ", "")));
+                progress.set_message(format!("waiting for the cluster: {}", error.to_string().replace("\n ", "")));
                 std::thread::sleep(POLL);
             }
             result => return result,
@@ -46,9 +46,9 @@ fn with_retries<T>(client: &mut Client, mut call: impl FnMut(&mut Client) -> Res
     }
 }
 
-fn require_node(picture: &Picture, id: i32) -> Outcome {
-    if picture.nodes.contains_key(&id) {
+fn require_node(snapshot: &ClusterSnapshot, id: i32) -> Outcome {
+    if snapshot.nodes.contains_key(&id) {
         return Ok(());
     }
-    Err(Failure::not_found(format!("the cluster has no node {id}; it has {}", joined(picture.nodes.keys(), ", "))))
+    Err(Failure::not_found(format!("the cluster has no node {id}; it has {}", joined(snapshot.nodes.keys(), ", "))))
 }

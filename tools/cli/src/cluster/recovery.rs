@@ -32,10 +32,10 @@ pub enum Consent {
 /// partitions work.
 pub fn finish(cluster: &ClusterArgs, consent: Consent, io: &mut Io<'_>) -> Outcome {
     let mut client = cluster.connect(io)?;
-    let picture = health::describe(&mut client)?;
+    let snapshot = health::describe(&mut client)?;
     check_not_restoring(&mut client)?;
     // Releases up to 0.3 store the config, but report nothing.
-    let is_reported = picture.reports(Sickness::RecoveryUnfinished) || picture.reports(Sickness::RestoreUnfinished);
+    let is_reported = snapshot.reports(Sickness::RecoveryUnfinished) || snapshot.reports(Sickness::RestoreUnfinished);
     if !is_reported && BROKER_DEFAULTS.entry(&mut client, RECOVERY_KEY)?.is_none() {
         writeln!(io.out, "The cluster has no unfinished recovery.")?;
         return if consent == Consent::DryRun { Ok(()) } else { await_partitions(&mut client, None) };
@@ -48,7 +48,7 @@ pub fn finish(cluster: &ClusterArgs, consent: Consent, io: &mut Io<'_>) -> Outco
                 .hint("check that all nodes have joined and that no topic is missing, then pass --yes"));
         }
         io.notice(doubt.to_owned());
-    } else if picture.reports(Sickness::NewerMetadata) {
+    } else if snapshot.reports(Sickness::NewerMetadata) {
         let loss = "a node has newer metadata than the recovered quorum, and would discard it";
         if consent == Consent::IfComplete {
             return Err(Failure::failed(format!("{loss}; nothing was changed"))
@@ -56,7 +56,7 @@ pub fn finish(cluster: &ClusterArgs, consent: Consent, io: &mut Io<'_>) -> Outco
         }
         io.notice(format!("{loss}. Its partitions that the cluster does not know become stray directories"));
     }
-    if picture.reports(Sickness::RestoreUnfinished) {
+    if snapshot.reports(Sickness::RestoreUnfinished) {
         await_restored(&mut client)?;
     }
     if consent == Consent::DryRun {

@@ -3,7 +3,7 @@
 use super::{POLL, require_node};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::{ClusterArgs, Output, print_json, signs};
+use crate::options::{ClusterArgs, Output, print_json, progress_mode};
 use crate::progress::Progress;
 use clap::Args;
 use client::admin::balancing;
@@ -57,7 +57,7 @@ impl SafeToStopArgs {
 
     fn risks(&self, io: &mut Io<'_>) -> Result<Vec<Risk>, Failure> {
         let mut client = self.cluster.connect(io)?;
-        let (start, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
+        let (start, progress) = (Instant::now(), Progress::begin(progress_mode(io), "checking the cluster"));
         let mut has_warned = false;
         loop {
             let is_last = start.elapsed() >= self.wait;
@@ -66,19 +66,19 @@ impl SafeToStopArgs {
             match described {
                 Err(error) if !is_last && error.is_transient() => {}
                 Err(error) => return Err(error.into()),
-                Ok((mut risks, picture)) => {
+                Ok((mut risks, snapshot)) => {
                     // Only the controller knows all nodes.
-                    if picture.quorum.is_some() {
-                        require_node(&picture, self.node)?;
+                    if snapshot.quorum.is_some() {
+                        require_node(&snapshot, self.node)?;
                     }
-                    risks.extend(picture.risks_of_stopping(self.node));
+                    risks.extend(snapshot.risks_of_stopping(self.node));
                     risks.retain(|risk| !(self.ignore_unreplicated && matches!(risk, Risk::Unreplicated { .. })));
                     if is_last {
                         return Ok(risks);
                     }
 
                     // A running job may still move replicas or a vote away.
-                    let mut permanent = picture.permanent(&risks);
+                    let mut permanent = snapshot.permanent(&risks);
                     if !permanent.is_empty() && balancing::status(&mut client).is_ok_and(|it| it.job.is_some()) {
                         permanent.clear();
                     }
@@ -91,7 +91,7 @@ impl SafeToStopArgs {
                     // catch up.
                     let permanent = BTreeSet::from_iter(permanent.into_iter().map(Risk::to_string));
                     match risks.iter().find(|risk| !permanent.contains(&risk.to_string())) {
-                        Some(risk) => progress.say(format!("waiting: {risk}")),
+                        Some(risk) => progress.set_message(format!("waiting: {risk}")),
                         None => return Ok(risks),
                     }
                 }

@@ -2,7 +2,7 @@
 //! processes.
 
 use super::{TopicPartition, election};
-use crate::client::{Address, Client, Error, Hello, Partition, Program, Settings, Topics};
+use crate::client::{Address, Client, Error, NodeInfo, Partition, Program, Settings, Topics};
 use client::admin::configs::resource::{Entry, Kind, Resource, Source};
 use client::admin::groups;
 use client::admin::quorum::{self, Quorum};
@@ -25,7 +25,7 @@ pub struct Node {
     /// The name and address of its listener as a controller, if it is one.
     pub controller: Option<(String, Address)>,
     /// Its description of itself. `None` if it does not respond.
-    pub hello: Option<Hello>,
+    pub hello: Option<NodeInfo>,
     /// The controller has fenced it.
     pub is_fenced: bool,
     /// It is one of the voters.
@@ -103,7 +103,7 @@ impl Surveyor {
 
     /// Whether the cluster runs in KRaft mode rather than with ZooKeeper.
     pub fn has_quorum(&mut self) -> Result<bool, Error> {
-        Ok(self.client.home()?.served().has(ApiKey::DescribeQuorum))
+        Ok(self.client.bootstrap_connection()?.supported_versions().has(ApiKey::DescribeQuorum))
     }
 
     /// Describes the nodes and partitions.

@@ -4,7 +4,7 @@ use crate::client::{Client, TopicPartition};
 use crate::failure::{Failure, Outcome};
 use crate::progress::{Progress, counted};
 use client::admin::damage;
-use client::admin::health::{self, Harm};
+use client::admin::health::{self, PartitionProblem};
 use client::text::joined;
 use protocol::sickness::Sickness;
 use std::time::{Duration, Instant};
@@ -35,14 +35,14 @@ pub(super) fn await_partitions(client: &mut Client, wanted: Option<&[TopicPartit
 
 /// Returns the unusable partitions, each with its state.
 fn failing_partitions(client: &mut Client) -> Result<Vec<(TopicPartition, &'static str)>, Failure> {
-    let (picture, timeout) = (health::describe(client)?, client.settings().request_timeout);
-    let findings = picture.findings().into_iter().filter(|it| it.harm != Harm::UnderReplicated);
+    let (snapshot, timeout) = (health::describe(client)?, client.settings().request_timeout);
+    let findings = snapshot.findings().into_iter().filter(|it| it.harm != PartitionProblem::UnderReplicated);
     let mut failing =
         Vec::from_iter(findings.map(|it| (TopicPartition::new(it.topic, it.partition.index), it.harm.name())));
 
-    for (&id, _) in picture.nodes.iter().filter(|(_, node)| node.sickness.contains(&Sickness::ReplicaDamaged)) {
+    for (&id, _) in snapshot.nodes.iter().filter(|(_, node)| node.sickness.contains(&Sickness::ReplicaDamaged)) {
         for name in damage::list(client, id, timeout)? {
-            let topics = picture.topics.iter().filter(|it| it.topic.name == name.topic);
+            let topics = snapshot.topics.iter().filter(|it| it.topic.name == name.topic);
             let mut partitions = topics.flat_map(|it| &it.topic.partitions);
             if partitions.any(|it| it.index == name.partition && it.leader == Some(id)) {
                 failing.push((name, "damaged on its leader"));

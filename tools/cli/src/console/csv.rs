@@ -11,7 +11,7 @@ use super::input::{Line, not_utf_8};
 use crate::failure::Failure;
 use crate::progress::counted;
 use client::input::Rows;
-use client::record::Typed;
+use client::record::ProducerRecord;
 use std::borrow::Cow;
 
 /// The CSV options from the command line.
@@ -26,7 +26,7 @@ pub(super) struct Layout {
     /// The cell that stands for null.
     pub(super) null: Option<String>,
     /// The default key and headers, for rows that do not supply them.
-    pub(super) template: Typed<'static>,
+    pub(super) template: ProducerRecord<'static>,
 }
 
 /// The parser state of one CSV input.
@@ -109,7 +109,7 @@ impl<'l> Table<'l> {
             None => header.object(cell, &mut self.json),
         }
         let value = (text != Some(None)).then_some(Cow::Borrowed(self.json.as_slice()));
-        let typed = Typed { key, value, headers: template.headers.clone() };
+        let typed = ProducerRecord { key, value, headers: template.headers.clone() };
         Ok(Some(Line { typed, timestamp_ms: None }))
     }
 }

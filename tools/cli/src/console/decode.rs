@@ -4,7 +4,7 @@ use super::deserialize::DeserializeError;
 use super::format::WriteError;
 use crate::failure::Failure;
 use crate::registry::{Registry, is_registry_key};
-use client::record::Consumed;
+use client::record::ConsumerRecord;
 use client::text::{escaped, escaped_message};
 use registry_client::subject::context;
 use registry_client::{Codec, Decoded, Undecoded};
@@ -111,9 +111,9 @@ impl Decoder {
     /// Returns the record with its key and value as JSON. If one cannot be decoded, `log` gets the reason.
     pub(super) fn decode<'a>(
         &mut self,
-        record: &Consumed<'a>,
+        record: &ConsumerRecord<'a>,
         log: &mut dyn Write,
-    ) -> Result<Consumed<'a>, WriteError> {
+    ) -> Result<ConsumerRecord<'a>, WriteError> {
         let mut decoded = record.clone();
         for (part, slot) in self.parts.iter_mut().zip([&mut decoded.key, &mut decoded.value]) {
             let Some(part) = part else { continue };
@@ -165,7 +165,7 @@ impl Part {
         }
     }
 
-    fn report(&mut self, record: &Consumed<'_>, reason: &Undecoded, registry: &Registry, log: &mut dyn Write) {
+    fn report(&mut self, record: &ConsumerRecord<'_>, reason: &Undecoded, registry: &Registry, log: &mut dyn Write) {
         let kind = match reason {
             Undecoded::NoSchemaId => String::new(),
             Undecoded::Lookup(id, error) if error.is_not_found() => format!("missing {id}"),
@@ -176,7 +176,7 @@ impl Part {
             return;
         }
 
-        let (name, Consumed { topic, partition, offset, .. }) = (self.name, record);
+        let (name, ConsumerRecord { topic, partition, offset, .. }) = (self.name, record);
         let reason = escaped_message(explain(registry, reason));
         // A closed standard error is no reason to stop.
         let _ = writeln!(

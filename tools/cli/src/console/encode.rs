@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::io::Io;
 use crate::registry::{Registry, is_registry_key, read_schema};
 use clap::Args;
-use client::record::Typed;
+use client::record::ProducerRecord;
 use registry_client::{Definition, Encoder, VersionSelector};
 use schemas::wire::{KEY_HEADER, VALUE_HEADER};
 use schemas::{Format, Strictness};
@@ -83,7 +83,7 @@ impl EncodeArgs {
 
 impl Serializers {
     /// Encodes a record in place. Null stays null, so that tombstones can be written.
-    pub(super) fn encode(&self, record: &mut Typed<'_>) -> Result<(), Failure> {
+    pub(super) fn encode(&self, record: &mut ProducerRecord<'_>) -> Result<(), Failure> {
         let parts = [("key", KEY_HEADER, &mut record.key), ("value", VALUE_HEADER, &mut record.value)];
         for (serializer, (name, header, slot)) in self.0.iter().zip(parts) {
             let (Some(bytes), false) = (slot.as_deref(), matches!(serializer, Serializer::Unchanged)) else { continue };
@@ -284,13 +284,17 @@ mod tests {
         let properties = [("value.schema.id", "7"), ("parse.key", "true"), ("key.serializer", "IntegerSerializer")];
         let serializers = serializers(&properties).0.unwrap();
         let bytes = |text: &'static str| Some(Cow::Borrowed(text.as_bytes()));
-        let mut record = Typed { key: bytes("2"), value: bytes("5"), headers: vec![(VALUE_HEADER.into(), None)] };
+        let mut record =
+            ProducerRecord { key: bytes("2"), value: bytes("5"), headers: vec![(VALUE_HEADER.into(), None)] };
         serializers.encode(&mut record).unwrap();
-        assert_eq!(record, Typed { key: bytes("\0\0\0\x02"), value: bytes("\0\0\0\0\x075"), headers: Vec::new() });
+        assert_eq!(
+            record,
+            ProducerRecord { key: bytes("\0\0\0\x02"), value: bytes("\0\0\0\0\x075"), headers: Vec::new() }
+        );
 
-        let mut tombstone = Typed::default();
+        let mut tombstone = ProducerRecord::default();
         serializers.encode(&mut tombstone).unwrap();
-        assert_eq!(tombstone, Typed::default());
-        assert!(serializers.encode(&mut Typed { value: bytes("true"), ..Typed::default() }).is_err());
+        assert_eq!(tombstone, ProducerRecord::default());
+        assert!(serializers.encode(&mut ProducerRecord { value: bytes("true"), ..ProducerRecord::default() }).is_err());
     }
 }

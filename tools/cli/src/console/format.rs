@@ -4,7 +4,7 @@ use super::decode::{Decoder, is_schema_formatter};
 use super::deserialize::{DeserializeError, Deserializer};
 use super::{internal, json};
 use crate::failure::Failure;
-use client::record::Consumed;
+use client::record::ConsumerRecord;
 use client::text::joined;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -129,7 +129,7 @@ impl Formatter {
     /// Writes a record to `out`, and diagnostics to `log`. Only a share consumer has a `delivery_count`.
     pub(crate) fn write(
         &mut self,
-        record: &Consumed<'_>,
+        record: &ConsumerRecord<'_>,
         delivery_count: Option<i16>,
         out: &mut dyn Write,
         log: &mut dyn Write,
@@ -162,7 +162,7 @@ fn kind_of(class: &str) -> Result<Kind, Failure> {
     known.map(|(_, kind)| *kind).ok_or_else(unknown)
 }
 
-fn log_line(record: &Consumed<'_>) -> String {
+fn log_line(record: &ConsumerRecord<'_>) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let key = record.key.as_deref().map_or("null ".to_owned(), |key| text(key) + ", ");
     let value = record.value.as_deref().map_or("null".to_owned(), text);
@@ -201,7 +201,12 @@ impl Columns {
     }
 
     /// Appends the columns, their separators and the line separator.
-    fn put(&self, record: &Consumed<'_>, delivery_count: Option<i16>, line: &mut Vec<u8>) -> Result<(), WriteError> {
+    fn put(
+        &self,
+        record: &ConsumerRecord<'_>,
+        delivery_count: Option<i16>,
+        line: &mut Vec<u8>,
+    ) -> Result<(), WriteError> {
         if self.timestamp && record.timestamp_ms >= 0 {
             self.put_column(line, format_args!("{}:{}", record.timestamp_type(), record.timestamp_ms))?;
         } else if self.timestamp {
@@ -252,7 +257,7 @@ impl Columns {
         line.write_all(self.separator.as_bytes())
     }
 
-    fn put_headers(&self, record: &Consumed<'_>, line: &mut Vec<u8>) -> Result<(), WriteError> {
+    fn put_headers(&self, record: &ConsumerRecord<'_>, line: &mut Vec<u8>) -> Result<(), WriteError> {
         if record.headers.is_empty() {
             line.extend_from_slice(b"NO_HEADERS");
         }
@@ -271,7 +276,7 @@ impl Columns {
     /// fails.
     fn text<'a>(
         &'a self,
-        record: &Consumed<'_>,
+        record: &ConsumerRecord<'_>,
         part: &'static str,
         bytes: Option<&'a [u8]>,
         deserializer: Option<Deserializer>,
@@ -298,7 +303,7 @@ mod tests {
     use super::*;
     use crate::console::sample;
 
-    fn check(class: Option<&str>, properties: &[(&str, &str)], record: &Consumed<'_>, expect: &str) {
+    fn check(class: Option<&str>, properties: &[(&str, &str)], record: &ConsumerRecord<'_>, expect: &str) {
         let properties = properties.iter().map(|&(k, v)| (k.to_owned(), v.to_owned())).collect();
         let (mut out, mut log) = (Vec::new(), Vec::new());
         let got = match Formatter::new(class, &properties) {

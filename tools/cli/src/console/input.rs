@@ -8,7 +8,7 @@ use super::lines::{self, Lines};
 use super::reader::LineReader;
 use crate::failure::Failure;
 use client::input::{Decoded, without_mark};
-use client::record::Typed;
+use client::record::ProducerRecord;
 use encoding_rs::Encoding;
 use std::borrow::Cow;
 use std::fs::File;
@@ -27,7 +27,7 @@ pub(super) enum Input {
     /// Lines of files.
     LinesOf { form: Form, encoding: Option<&'static Encoding>, files: Vec<PathBuf> },
     /// Whole files, a record each, with this key and these headers.
-    Whole { files: Vec<PathBuf>, template: Typed<'static> },
+    Whole { files: Vec<PathBuf>, template: ProducerRecord<'static> },
 }
 
 /// The format of the input lines.
@@ -35,7 +35,7 @@ pub(super) enum Input {
 pub(super) enum Form {
     /// Text, which this reader splits.
     Typed(LineReader),
-    /// Like `Typed`, but byte for byte, as in Kafka's tool: a byte order mark is part of the first record.
+    /// Like `ProducerRecord`, but byte for byte, as in Kafka's tool: a byte order mark is part of the first record.
     Exact(LineReader),
     /// One JSON record per line.
     Json,
@@ -48,7 +48,7 @@ pub(super) enum Form {
 /// The record parsed from a line.
 #[derive(Debug)]
 pub(super) struct Line<'a> {
-    pub(super) typed: Typed<'a>,
+    pub(super) typed: ProducerRecord<'a>,
     /// The record's timestamp. `None` means the current time.
     pub(super) timestamp_ms: Option<i64>,
 }
@@ -150,7 +150,7 @@ impl Records<'_> {
 
 impl Encoder<'_> {
     /// Reads a file as one record, with the key and headers of `template`. A failure does not name the file.
-    pub(super) fn whole(self, path: &Path, template: &Typed<'static>) -> Result<Item<'static>, Failure> {
+    pub(super) fn whole(self, path: &Path, template: &ProducerRecord<'static>) -> Result<Item<'static>, Failure> {
         let file = File::open(path).map_err(failed)?;
         let (size, max) = (file.metadata().map_err(failed)?.len(), self.record_bytes_max as u64);
         if size > max {
@@ -171,7 +171,7 @@ impl Encoder<'_> {
         if self.serializers.is_some() {
             bytes = client::input::text(&bytes).map_err(failed)?.into_bytes();
         }
-        let mut typed = Typed { value: Some(Cow::Owned(bytes)), ..template.clone() };
+        let mut typed = ProducerRecord { value: Some(Cow::Owned(bytes)), ..template.clone() };
         if let Some(serializers) = self.serializers {
             serializers.encode(&mut typed)?;
         }

@@ -3,18 +3,18 @@
 
 use super::shape_json::render;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use client::record::Consumed;
+use client::record::ConsumerRecord;
 use protocol::messages::shapes::{GROUP_METADATA_RECORD, OFFSET_COMMIT_RECORD};
 use protocol::shape::{Shape, Value};
 use protocol::{Reader, Uuid};
 
 /// Formats an offset commit. Returns an empty string for other records.
-pub(crate) fn commit_json(record: &Consumed<'_>) -> String {
+pub(crate) fn commit_json(record: &ConsumerRecord<'_>) -> String {
     document(record, OFFSET_COMMIT_RECORD, "OffsetCommitValue").unwrap_or_default()
 }
 
 /// Formats group metadata. Returns an empty string for other records.
-pub(crate) fn group_json(record: &Consumed<'_>) -> String {
+pub(crate) fn group_json(record: &ConsumerRecord<'_>) -> String {
     document(record, GROUP_METADATA_RECORD, "GroupMetadataValue").unwrap_or_default()
 }
 
@@ -26,7 +26,7 @@ fn versioned(bytes: &[u8]) -> Option<(i16, Reader<'_>)> {
 }
 
 /// `None` unless the record's key is one of `shapes`.
-fn document(record: &Consumed<'_>, shapes: &[Shape], value_name: &str) -> Option<String> {
+fn document(record: &ConsumerRecord<'_>, shapes: &[Shape], value_name: &str) -> Option<String> {
     let (kind, mut reader) = versioned(record.key.as_deref()?)?;
     let key_shape = shapes.iter().find(|shape| shape.record == Some(kind) && shape.name.ends_with("Key"))?;
     let key = render(&key_shape.read(&mut reader, 0).ok()?, quoted);

@@ -12,8 +12,8 @@ use super::internal::base64;
 use crate::failure::Failure;
 use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use base64::{Engine, alphabet};
-use client::record::Consumed;
-use client::record::Typed;
+use client::record::ConsumerRecord;
+use client::record::ProducerRecord;
 use client::text::{escaped_json, joined, plural};
 use protocol::batch::BatchView;
 use serde_json::{Map, Value, json};
@@ -21,7 +21,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 /// Formats a record, without a newline.
-pub(super) fn line(record: &Consumed<'_>) -> String {
+pub(super) fn line(record: &ConsumerRecord<'_>) -> String {
     let mut object = json!({
         "topic": record.topic, "partition": record.partition, "offset": record.offset,
         "timestamp": record.timestamp_ms, "timestamp_type": record.timestamp_type(),
@@ -124,7 +124,7 @@ pub(super) fn parse(line: &[u8], number: u64) -> Parsed<'static> {
             .hint(WHOLE_LINES));
     }
 
-    let mut typed = Typed {
+    let mut typed = ProducerRecord {
         key: take(object, "key").map_err(invalid)?,
         value: take(object, "value").map_err(invalid)?,
         headers: vec![],
@@ -169,7 +169,7 @@ pub(super) fn event<'a>(line: &'a [u8], number: u64, key: &str) -> Parsed<'a> {
         }
     };
     let (key, value) = (Some(Cow::Owned(text.into_bytes())), Some(Cow::Borrowed(line)));
-    Ok(Line { typed: Typed { key, value, headers: vec![] }, timestamp_ms: None })
+    Ok(Line { typed: ProducerRecord { key, value, headers: vec![] }, timestamp_ms: None })
 }
 
 /// Whether `header` has only known fields. Otherwise a mistyped `value` would become null.

@@ -9,7 +9,7 @@ use super::format::{Formatter, WriteError};
 use super::formatter_args::FormatterArgs;
 use super::interrupt::Interrupt;
 use super::keys::{Keys, note_aliases};
-use crate::client::{At, Client};
+use crate::client::{Client, OffsetSpec};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::KafkaArgs;
@@ -17,7 +17,7 @@ use crate::progress::Progress;
 use crate::topic_filter::TopicFilter;
 use clap::Args;
 use client::consumer::{self, Bound, GroupSettings, Plan, Reset, Sink, Source};
-use client::record::Consumed;
+use client::record::ConsumerRecord;
 use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -202,9 +202,9 @@ impl ConsumerArgs {
 
     fn start_offset(&self) -> Result<Bound, Failure> {
         match self.offset.as_deref().map(str::to_lowercase).as_deref() {
-            None if self.from_beginning => Ok(Bound::At(At::Earliest)),
-            None | Some("latest") => Ok(Bound::At(At::Latest)),
-            Some("earliest") => Ok(Bound::At(At::Earliest)),
+            None if self.from_beginning => Ok(Bound::At(OffsetSpec::Earliest)),
+            None | Some("latest") => Ok(Bound::At(OffsetSpec::Latest)),
+            Some("earliest") => Ok(Bound::At(OffsetSpec::Earliest)),
             Some(text) => match text.parse() {
                 Ok(offset) if offset >= 0 => Ok(Bound::Offset(offset)),
                 _ => Err(Failure::usage(format!("--offset {text}: expected earliest, latest or an offset, 0 or more"))),
@@ -248,7 +248,7 @@ impl Printer<'_, '_> {
 }
 
 impl Sink for Printer<'_, '_> {
-    fn take(&mut self, record: &Consumed<'_>) -> Result<bool, Failure> {
+    fn take(&mut self, record: &ConsumerRecord<'_>) -> Result<bool, Failure> {
         self.count += 1;
         if let Some(counter) = &self.counter {
             counter.has_read(self.count);

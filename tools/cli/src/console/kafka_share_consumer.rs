@@ -16,7 +16,7 @@ use crate::io::Io;
 use crate::options::KafkaArgs;
 use crate::progress::counted;
 use clap::Args;
-use client::record::Consumed;
+use client::record::ConsumerRecord;
 use client::share::{Acknowledge, AcquireMode, ShareConsumer, ShareSettings};
 use std::collections::HashSet;
 use std::io::ErrorKind;
@@ -204,7 +204,7 @@ impl Printer<'_> {
         Ok(())
     }
 
-    fn print(&mut self, record: &Consumed<'_>, delivery_count: i16, io: &mut Io<'_>) -> Acknowledge {
+    fn print(&mut self, record: &ConsumerRecord<'_>, delivery_count: i16, io: &mut Io<'_>) -> Acknowledge {
         if self.error.is_some() || self.count == self.args.limit() {
             return Acknowledge::Release;
         }

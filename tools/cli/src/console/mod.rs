@@ -26,23 +26,25 @@ pub mod shape_json;
 mod topic_rules;
 mod typing;
 
+#[doc(hidden)]
+pub use crate::compat::in_console::*;
 pub use client::consumer::each_record;
 pub use client::producer::for_key;
-pub use client::record::Consumed;
+pub use client::record::ConsumerRecord;
 pub use internal::base64;
 pub(crate) use json::json_lines;
 pub use own::{ConsumeArgs, ProduceArgs, consume, produce};
 
 #[cfg(test)]
-fn sample<'a>(key: Option<&'a str>, value: Option<&'a str>) -> Consumed<'a> {
+fn sample<'a>(key: Option<&'a str>, value: Option<&'a str>) -> ConsumerRecord<'a> {
     let bytes = |text: Option<&'a str>| text.map(|text| text.as_bytes().into());
-    Consumed {
+    ConsumerRecord {
         topic: "t",
         partition: 1,
         offset: 7,
         timestamp_ms: 99,
         key: bytes(key),
         value: bytes(value),
-        ..Consumed::default()
+        ..ConsumerRecord::default()
     }
 }

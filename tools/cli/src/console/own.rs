@@ -11,17 +11,17 @@ use super::keys::Keys;
 use super::reader::LineReader;
 use super::topic_rules::TopicRules;
 use super::{check, consumer_keys, kafka_producer, typing};
-use crate::client::{At, Client};
+use crate::client::{Client, OffsetSpec};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::ClusterArgs;
-use crate::progress::{Progress, Signs, counted};
+use crate::progress::{Progress, ProgressMode, counted};
 use crate::registry::{self, RegistryArgs};
 use crate::topic_filter::TopicFilter;
 use clap::{Args, ValueEnum};
 use client::consumer::{self, Bound, Plan, Reset, Source};
 use client::producer::ProducerSettings;
-use client::record::Typed;
+use client::record::ProducerRecord;
 use encoding_rs::Encoding;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -233,14 +233,18 @@ impl ProduceArgs {
         })
     }
 
-    fn template(&self) -> Result<Typed<'static>, Failure> {
+    fn template(&self) -> Result<ProducerRecord<'static>, Failure> {
         let header = |text: &String| {
             let (name, value) =
                 text.split_once('=').ok_or_else(|| Failure::usage(format!("--header {text}: expected NAME=VALUE")))?;
             Ok((Cow::Owned(name.to_owned()), Some(Cow::Owned(value.as_bytes().to_vec()))))
         };
         let headers = self.header.iter().map(header).collect::<Result<_, Failure>>()?;
-        Ok(Typed { key: self.key.as_ref().map(|key| Cow::Owned(key.clone().into_bytes())), value: None, headers })
+        Ok(ProducerRecord {
+            key: self.key.as_ref().map(|key| Cow::Owned(key.clone().into_bytes())),
+            value: None,
+            headers,
+        })
     }
 
     fn reader(&self) -> Result<LineReader, Failure> {
@@ -339,8 +343,8 @@ pub fn consume(args: &ConsumeArgs, io: &mut Io<'_>) -> Outcome {
     }
     let mut client = Client::connect(settings)?;
     interrupt.attach(&mut client);
-    let counter =
-        (io.watched && crate::io::is_stdout_a_file()).then(|| Progress::begin(Signs::Terminal, "0 records read"));
+    let counter = (io.watched && crate::io::is_stdout_a_file())
+        .then(|| Progress::begin(ProgressMode::Terminal, "0 records read"));
     let silent_since = (io.watched && counter.is_none()).then(Instant::now);
     // A user who pipes into `head` expects the output to close early, so that is not reported.
     let mut printer = Printer { formatter, io, skips: false, count: 0, is_closed: true, counter, silent_since };
@@ -392,7 +396,7 @@ impl ConsumeArgs {
         if self.exit && until.is_some() {
             return Err(Failure::usage("--exit and an offset to stop at are mutually exclusive"));
         }
-        Ok((from, until.or(self.exit.then_some(Bound::At(At::Latest)))))
+        Ok((from, until.or(self.exit.then_some(Bound::At(OffsetSpec::Latest)))))
     }
 
     fn formatter(&self) -> Result<Formatter, Failure> {
@@ -434,14 +438,14 @@ fn invalid_bound(text: &str) -> Failure {
 fn bound(text: &str) -> Result<Bound, Failure> {
     let number = |digits: &str| digits.parse::<i64>().ok().filter(|n| *n >= 0).ok_or_else(|| invalid_bound(text));
     Ok(match text {
-        "start" | "earliest" => Bound::At(At::Earliest),
-        "end" | "latest" => Bound::At(At::Latest),
+        "start" | "earliest" => Bound::At(OffsetSpec::Earliest),
+        "end" | "latest" => Bound::At(OffsetSpec::Latest),
         _ => match (text.chars().next(), text.get(1..).unwrap_or_default()) {
             (Some('+'), rest) => Bound::AfterBegin(number(rest)?),
             (Some('-'), rest) => Bound::BeforeEnd(number(rest)?),
-            (Some('@'), rest) => {
-                Bound::At(At::Time(client::time::moment_or_ago(rest).map_err(|_| invalid_bound(text))?))
-            }
+            (Some('@'), rest) => Bound::At(OffsetSpec::Time(
+                client::time::parse_timestamp_or_ago(rest).map_err(|_| invalid_bound(text))?,
+            )),
             _ => Bound::Offset(number(text)?),
         },
     })
@@ -453,7 +457,7 @@ mod tests {
 
     #[test]
     fn offsets_and_ranges() {
-        let (start, end) = (Bound::At(At::Earliest), Bound::At(At::Latest));
+        let (start, end) = (Bound::At(OffsetSpec::Earliest), Bound::At(OffsetSpec::Latest));
         for (text, expect) in [
             ("start", (Some(start), None)),
             ("start:end", (Some(start), Some(end))),
@@ -461,15 +465,15 @@ mod tests {
             ("10:20", (Some(Bound::Offset(10)), Some(Bound::Offset(20)))),
             ("-5", (Some(Bound::BeforeEnd(5)), None)),
             ("+5", (Some(Bound::AfterBegin(5)), None)),
-            ("@1970-01-01T00:00:01", (Some(Bound::At(At::Time(1000))), None)),
+            ("@1970-01-01T00:00:01", (Some(Bound::At(OffsetSpec::Time(1000))), None)),
             (
                 "@1970-01-01T00:00:01:@1970-01-01T00:00:02Z",
-                (Some(Bound::At(At::Time(1000))), Some(Bound::At(At::Time(2000)))),
+                (Some(Bound::At(OffsetSpec::Time(1000))), Some(Bound::At(OffsetSpec::Time(2000)))),
             ),
         ] {
             assert_eq!(range(text).expect("good"), expect, "{text}");
         }
-        assert!(matches!(range("@-PT1H").expect("good").0, Some(Bound::At(At::Time(_)))));
+        assert!(matches!(range("@-PT1H").expect("good").0, Some(Bound::At(OffsetSpec::Time(_)))));
         for invalid in ["soon", "5:soon", "--5", "@", "+-5"] {
             assert_eq!(range(invalid).expect_err("wrong").exit, crate::exit::Exit::Usage, "{invalid}");
         }

@@ -1,7 +1,7 @@
 //! Lines of standard input as records: Kafka's `LineMessageReader` with all of its properties.
 
 use crate::failure::Failure;
-use client::record::{Headers, Typed, TypedHeader};
+use client::record::{Headers, ProducerHeader, ProducerRecord};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(crate) struct LineReader {
     ignore_error: bool,
     null_marker: Option<String>,
     /// The default key and headers, for lines that do not supply them.
-    template: Typed<'static>,
+    template: ProducerRecord<'static>,
 }
 
 /// The properties, in Kafka's spelling.
@@ -52,14 +52,14 @@ impl LineReader {
             headers_key_separator: text("headers.key.separator", ":"),
             ignore_error: is("ignore.error"),
             null_marker: properties.get("null.marker").cloned(),
-            template: Typed::default(),
+            template: ProducerRecord::default(),
         };
         reader.check()?;
         Ok(reader)
     }
 
     /// Sets the default key and headers.
-    pub(crate) fn template(self, template: Typed<'static>) -> Self {
+    pub(crate) fn template(self, template: ProducerRecord<'static>) -> Self {
         LineReader { template, ..self }
     }
 
@@ -83,7 +83,7 @@ impl LineReader {
     }
 
     /// Parses a line without its terminator. `line` is its number, for error messages.
-    pub(crate) fn parse<'a>(&'a self, text: &'a [u8], line: u64) -> Result<Typed<'a>, Failure> {
+    pub(crate) fn parse<'a>(&'a self, text: &'a [u8], line: u64) -> Result<ProducerRecord<'a>, Failure> {
         let headers =
             self.split_field(self.parse_headers, text, &self.headers_delimiter, "headers delimiter", line, text)?;
         let rest = headers.map_or(text, |(_, rest)| rest);
@@ -94,7 +94,7 @@ impl LineReader {
             _ => self.template.headers.clone(),
         };
         let key = key.map_or_else(|| self.template.key.clone(), |(key, _)| self.bytes(key));
-        Ok(Typed { key, value: self.bytes(value), headers })
+        Ok(ProducerRecord { key, value: self.bytes(value), headers })
     }
 
     /// Splits `text` at the separator. Returns `None` unless `wanted`, or if the separator is missing and
@@ -127,7 +127,7 @@ impl LineReader {
         pairs.into_iter().map(|pair| self.header(pair, line)).collect()
     }
 
-    fn header<'a>(&self, pair: &'a [u8], line: u64) -> Result<TypedHeader<'a>, Failure> {
+    fn header<'a>(&self, pair: &'a [u8], line: u64) -> Result<ProducerHeader<'a>, Failure> {
         match split_once(pair, &self.headers_key_separator) {
             Some((key, _)) if self.is_null(key) => Err(Failure::failed(format!(
                 "Header keys should not be equal to the null marker '{}' as they can't be null (line number {line})",

@@ -7,7 +7,7 @@ use crate::client::{Client, Topics};
 use crate::failure::{Failure, Outcome};
 use client::admin::configs::resource::{Kind, Resource};
 use client::producer::ProducerSettings;
-use client::record::Typed;
+use client::record::ProducerRecord;
 use client::time::now_ms;
 use protocol::batch::{BatchBuilder, NO_TIMESTAMP};
 use protocol::compress::Codec;
@@ -89,7 +89,7 @@ impl TopicRules {
     }
 
     /// Fails if the broker would reject the record. One without a timestamp gets the current time.
-    pub(super) fn check(&self, record: &Typed<'_>, timestamp_ms: Option<i64>) -> Outcome {
+    pub(super) fn check(&self, record: &ProducerRecord<'_>, timestamp_ms: Option<i64>) -> Outcome {
         if self.is_compacted && record.key.is_none() {
             let text = format!("the record has no key, which the compacted topic `{}` requires", self.topic);
             return Err(Failure::failed(text).hint("--key-separator, --key-column or --key gives records a key"));
@@ -118,7 +118,7 @@ impl TopicRules {
     }
 
     /// Only the broker knows whether an id is registered, so this finds only a missing one.
-    fn check_schema_ids(&self, record: &Typed<'_>) -> Outcome {
+    fn check_schema_ids(&self, record: &ProducerRecord<'_>) -> Outcome {
         let parts = [("key", KEY_HEADER, &record.key), ("value", VALUE_HEADER, &record.value)];
         for (at, (name, header, bytes)) in parts.into_iter().enumerate().filter(|(at, _)| self.needs_schema_id[*at]) {
             // An id or a GUID follows a magic byte of 0 or 1. Null needs neither.
@@ -132,7 +132,7 @@ impl TopicRules {
     }
 
     /// The producer splits a batch that is rejected for its size, so a record must only fit into a batch of its own.
-    fn check_size(&self, record: &Typed<'_>) -> Outcome {
+    fn check_size(&self, record: &ProducerRecord<'_>) -> Outcome {
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
         let payload_bytes = key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
         if let Some(max) = self.decompressed_bytes_max.filter(|max| payload_bytes > *max) {

@@ -10,10 +10,10 @@ use super::topic_rules::TopicRules;
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::io::Io;
-use crate::progress::{Progress, Signs, counted};
+use crate::progress::{Progress, ProgressMode, counted};
 use client::input::Decoded;
 use client::producer::{Producer, ProducerSettings};
-use client::record::Typed;
+use client::record::ProducerRecord;
 use client::text::escaped_message;
 use std::fs::File;
 use std::path::Path;
@@ -37,25 +37,25 @@ pub(super) fn run(
     interrupt: &Interrupt,
     io: &mut Io<'_>,
 ) -> Result<u64, Failure> {
-    let (topic, signs) = (settings.topic.clone(), client.settings().signs);
+    let (topic, progress_mode) = (settings.topic.clone(), client.settings().signs);
     interrupt.attach(&mut client);
     let no_topic =
         |failure: Failure| if interrupt.is_requested() { failure.hint("nothing was written") } else { failure };
     let producer = Producer::start(client, settings).map_err(no_topic)?;
     let encoder = Encoder { serializers, record_bytes_max: producer.record_bytes_max() };
     if let Some(rules) = rules {
-        let _progress = Progress::begin(signs, "checking the input");
+        let _progress = Progress::begin(progress_mode, "checking the input");
         Check { encoder, rules, interrupt }.run(input).map_err(|failure| failure.hint("nothing was written"))?;
     }
 
     // A counter would overwrite the prompt, and a user who types the records does not need one.
-    let is_watched = signs == Signs::Terminal && !matches!(input, Input::Lines { prompts: true, .. });
-    let counter = is_watched.then(|| Progress::begin(signs, String::new()));
+    let is_watched = progress_mode == ProgressMode::Terminal && !matches!(input, Input::Lines { prompts: true, .. });
+    let counter = is_watched.then(|| Progress::begin(progress_mode, String::new()));
     let mut sender = Sender {
         producer,
         encoder,
         topic,
-        signs,
+        progress_mode,
         counter,
         interrupt,
         interrupted_at: None,
@@ -104,7 +104,7 @@ struct Sender<'i> {
     producer: Producer,
     encoder: Encoder<'i>,
     topic: String,
-    signs: Signs,
+    progress_mode: ProgressMode,
     /// Shows the record count on a terminal, during any wait.
     counter: Option<Progress>,
     interrupt: &'i Interrupt,
@@ -191,7 +191,7 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn whole(&mut self, path: &Path, template: &Typed<'static>, io: &mut Io<'_>) -> Result<(), Halt> {
+    fn whole(&mut self, path: &Path, template: &ProducerRecord<'static>, io: &mut Io<'_>) -> Result<(), Halt> {
         // Without backpressure, all remaining files would be read into memory.
         if self.stuck.is_some() {
             return Ok(());
@@ -222,7 +222,7 @@ impl Sender<'_> {
             return;
         }
         let text = || format!("waiting until `{}` accepts more", self.topic);
-        let _progress = self.counter.is_none().then(|| Progress::begin(self.signs, text()));
+        let _progress = self.counter.is_none().then(|| Progress::begin(self.progress_mode, text()));
         while !self.producer.has_room() && self.stuck.is_none() {
             self.step(io);
         }
@@ -237,12 +237,12 @@ impl Sender<'_> {
             let again = if was_interrupted { " again" } else { "" };
             let text = |sender: &Self| {
                 let waiting = counted(sender.producer.waiting(), "record");
-                let why = sender.producer.trouble().map_or_else(String::new, |why| format!(": {}", why.message));
+                let why = sender.producer.pending_error().map_or_else(String::new, |why| format!(": {}", why.message));
                 format!("{waiting} for `{}` not written yet{why}; Ctrl-C{again} gives up", sender.topic)
             };
-            let progress = self.counter.take().unwrap_or_else(|| Progress::begin(self.signs, text(self)));
+            let progress = self.counter.take().unwrap_or_else(|| Progress::begin(self.progress_mode, text(self)));
             while !self.producer.is_idle() && self.stuck.is_none() {
-                progress.say(text(self));
+                progress.set_message(text(self));
                 if !was_interrupted && self.interrupt.is_requested() {
                     self.producer.give_up();
                     break;
@@ -268,7 +268,7 @@ impl Sender<'_> {
         if self.interrupt.is_requested()
             && self.interrupted_at.get_or_insert_with(Instant::now).elapsed() > INTERRUPT_GRACE
         {
-            self.stuck = self.producer.trouble().cloned();
+            self.stuck = self.producer.pending_error().cloned();
         }
         self.report(io);
         self.producer.wait(None, WAIT_MAX);
@@ -277,7 +277,7 @@ impl Sender<'_> {
     /// Reports new failures and notices. Repeats of the same failure are counted, and summarized later.
     fn report(&mut self, io: &mut Io<'_>) {
         if let Some(counter) = &self.counter {
-            counter.say(format!("{} written to `{}`", counted(self.producer.written(), "record"), self.topic));
+            counter.set_message(format!("{} written to `{}`", counted(self.producer.written(), "record"), self.topic));
         }
         for notice in self.producer.take_notices() {
             io.notice(notice);

@@ -234,7 +234,7 @@ fn delete(client: &mut Client, names: &[String], io: &mut Io<'_>) -> Outcome {
             Err(error) => {
                 let failed = explain(client, name, error);
                 failed.report(io.err)?;
-                failure = Some(failed.already_said());
+                failure = Some(failed.without_message());
             }
         }
     }

@@ -8,7 +8,7 @@ use crate::io::Io;
 use crate::java;
 use crate::table::or_dash;
 use client::admin::groups::lag::Row;
-use client::admin::groups::plan::{self, Place};
+use client::admin::groups::plan::{self, PartitionKey};
 use client::admin::groups::read::{Group, Kind, Listed};
 use client::text::{escaped, joined};
 use protocol::ErrorCode;
@@ -151,7 +151,7 @@ pub(crate) fn members(group: &Group, verbose: bool, io: &mut Io<'_>) -> io::Resu
 }
 
 /// `topic:0,1;other:2`.
-pub(crate) fn assignment(topic_partitions: &[Place]) -> String {
+pub(crate) fn assignment(topic_partitions: &[PartitionKey]) -> String {
     let topics = client::grouped(topic_partitions.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
     let mut parts = Vec::from_iter(topics.into_iter().map(|(topic, mut partitions)| {
         client::sort::ascending(&mut partitions);
@@ -216,12 +216,12 @@ pub(crate) fn deleted(deleted: &[String], failed: &[(String, Error)], out: &mut 
 /// Prints the result of `--delete-offsets`. Returns the failure to exit with, if any.
 pub(crate) fn deleted_offsets(
     group: &str,
-    topic_partitions: &[Place],
+    topic_partitions: &[PartitionKey],
     missing: &[String],
-    outcome: Result<BTreeMap<Place, Result<(), Error>>, Error>,
+    outcome: Result<BTreeMap<PartitionKey, Result<(), Error>>, Error>,
     out: &mut dyn Write,
 ) -> io::Result<Option<Failure>> {
-    let mut rows: BTreeMap<Place, Result<(), Error>> = BTreeMap::new();
+    let mut rows: BTreeMap<PartitionKey, Result<(), Error>> = BTreeMap::new();
     let unknown_topic = |topic: &String| Error::refused(ErrorCode::UnknownTopicOrPartition, format!("topic `{topic}`"));
     rows.extend(missing.iter().map(|topic| ((topic.clone(), -1), Err(unknown_topic(topic)))));
     let mut top = None;
@@ -234,7 +234,7 @@ pub(crate) fn deleted_offsets(
         Err(error) => {
             let code = error.code().unwrap_or(ErrorCode::UnknownServerError);
             top = Some(message(code, None)).or(top);
-            let of = |place: &Place| (place.clone(), Err(Error::refused(code, group)));
+            let of = |place: &PartitionKey| (place.clone(), Err(Error::refused(code, group)));
             rows.extend(topic_partitions.iter().map(of));
         }
     }
@@ -245,10 +245,10 @@ pub(crate) fn deleted_offsets(
     let columns = [("TOPIC", AtLeast(15)), ("PARTITION", Fixed(10)), ("STATUS", Fixed(15))];
     writeln!(out)?;
     table::print(&columns, rows.iter().map(|(place, row)| deleted_row(place, row)).collect(), out)?;
-    Ok(rows.into_values().find_map(Result::err).map(|error| Failure::from(error).already_said()))
+    Ok(rows.into_values().find_map(Result::err).map(|error| Failure::from(error).without_message()))
 }
 
-fn deleted_row((topic, partition): &Place, row: &Result<(), Error>) -> Vec<String> {
+fn deleted_row((topic, partition): &PartitionKey, row: &Result<(), Error>) -> Vec<String> {
     let partition = or_dash((*partition >= 0).then_some(partition));
     let status = match row {
         Ok(()) => "Successful".to_owned(),
@@ -258,7 +258,7 @@ fn deleted_row((topic, partition): &Place, row: &Result<(), Error>) -> Vec<Strin
 }
 
 /// Prints the new offsets of `--reset-offsets`.
-pub(crate) fn reset(groups: &[(String, Vec<(Place, i64)>)], out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn reset(groups: &[(String, Vec<(PartitionKey, i64)>)], out: &mut dyn Write) -> io::Result<()> {
     writeln!(out)?;
     if groups.is_empty() {
         return Ok(());
@@ -269,8 +269,8 @@ pub(crate) fn reset(groups: &[(String, Vec<(Place, i64)>)], out: &mut dyn Write)
     table::print(&columns, reset_rows(groups), out)
 }
 
-pub(crate) fn reset_rows(groups: &[(String, Vec<(Place, i64)>)]) -> Vec<Vec<String>> {
-    let row = |group: &String, ((topic, partition), offset): &(Place, i64)| {
+pub(crate) fn reset_rows(groups: &[(String, Vec<(PartitionKey, i64)>)]) -> Vec<Vec<String>> {
+    let row = |group: &String, ((topic, partition), offset): &(PartitionKey, i64)| {
         vec![group.clone(), topic.clone(), partition.to_string(), offset.to_string()]
     };
 
@@ -279,7 +279,11 @@ pub(crate) fn reset_rows(groups: &[(String, Vec<(Place, i64)>)]) -> Vec<Vec<Stri
 
 /// A reset as lines that `--from-file` reads. Control characters are escaped only for a terminal, since a file must
 /// keep them.
-pub(crate) fn export(groups: &[(String, Vec<(Place, i64)>)], is_single: bool, out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn export(
+    groups: &[(String, Vec<(PartitionKey, i64)>)],
+    is_single: bool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
     let is_terminal = io::stdout().is_terminal();
     for (group, offsets) in groups {
         let group = &if is_terminal { escaped(group) } else { group.clone() };

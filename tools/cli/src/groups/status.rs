@@ -13,7 +13,7 @@ use client::admin::groups::any;
 use client::admin::groups::read::{self, Group, Kind};
 use client::lag::rules::{Status, Tolerance};
 use client::lag::verdict::{self, Span};
-use client::lag::{Commit, GroupVerdict, Partition, judge_group, markers};
+use client::lag::{Commit, GroupVerdict, Partition, evaluate_group, markers};
 use client::text::escaped;
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -170,7 +170,7 @@ fn evaluate_group(args: &StatusArgs, client: &mut Client, name: &str) -> Result<
     let (allowed_lag, minimum_complete) = (args.allowed_lag, args.minimum_complete);
     let first_ms = FIRST_INTERVALS * i64::try_from(span.interval.as_millis()).unwrap_or(0);
     let tolerance = Tolerance { allowed_lag, minimum_complete, first_ms };
-    let mut verdict = judge_group(&partitions, now_ms, tolerance);
+    let mut verdict = evaluate_group(&partitions, now_ms, tolerance);
     markers::discount(client, &partitions, &mut verdict);
     Ok(Evaluated { group, partitions, verdict, unavailable })
 }

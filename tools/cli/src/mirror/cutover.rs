@@ -2,12 +2,12 @@
 
 use super::progress::{self, DIVERGED, Row};
 use super::topics::{self, MirrorState, Snapshot};
-use super::{Place, SAME_SELECTION, Sides, SidesArgs, groups, stale_keys};
-use crate::client::{At, Error, Isolation};
+use super::{PartitionKey, SAME_SELECTION, Sides, SidesArgs, groups, stale_keys};
+use crate::client::{Error, Isolation, OffsetSpec};
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::signs;
+use crate::options::progress_mode;
 use crate::progress::{Progress, counted};
 use clap::Args;
 use client::text::escaped;
@@ -76,9 +76,10 @@ pub(super) fn run(args: &CutoverArgs, io: &mut Io<'_>) -> Outcome {
         "Cut over, with the offsets of {}. Start the clients at the target.",
         counted(copied.count - copied.kept.len() as u64, "group")
     )?;
-    let after = sides.source.offsets(&snapshot.source, &snapshot.places(), At::Latest, Isolation::ReadUncommitted)?;
+    let after =
+        sides.source.offsets(&snapshot.source, &snapshot.places(), OffsetSpec::Latest, Isolation::ReadUncommitted)?;
     let late = after.iter().filter(|(place, end)| ends.get(*place) < Some(*end));
-    let failure = |(place @ (topic, index), _): (&Place, _)| {
+    let failure = |(place @ (topic, index), _): (&PartitionKey, _)| {
         Failure::failed(format!(
             "{topic}-{index}: a producer wrote to the source meanwhile; the target may lack its records from offset {} on",
             ends[place]
@@ -92,8 +93,8 @@ fn await_ready(
     sides: &mut Sides,
     args: &CutoverArgs,
     io: &mut Io<'_>,
-) -> Result<(Snapshot, BTreeMap<Place, i64>), Failure> {
-    let (started_at, progress) = (Instant::now(), Progress::begin(signs(io), "comparing both clusters"));
+) -> Result<(Snapshot, BTreeMap<PartitionKey, i64>), Failure> {
+    let (started_at, progress) = (Instant::now(), Progress::begin(progress_mode(io), "comparing both clusters"));
     let (mut ends, mut since, mut has_advised) = (BTreeMap::new(), started_at, false);
     loop {
         let snapshot = Snapshot::of(sides)?;
@@ -103,7 +104,7 @@ fn await_ready(
             has_advised = true;
             io.notice(format!("{} has no copy yet; {SAME_SELECTION}", pair.name()));
         }
-        let now: BTreeMap<Place, i64> =
+        let now: BTreeMap<PartitionKey, i64> =
             rows.iter().filter_map(|row| Some((row.place.clone(), row.source_end?))).collect_map();
         let moved = now
             .iter()
@@ -127,7 +128,7 @@ fn await_ready(
             return Err(Failure::new(Exit::TimedOut, format!("nothing was cut over: {why}"))
                 .hint("stop the source's clients, and keep `ringlog mirror start` running"));
         }
-        progress.say(format!("waiting: {why}"));
+        progress.set_message(format!("waiting: {why}"));
         std::thread::sleep(POLL_INTERVAL);
     }
 }
@@ -150,7 +151,7 @@ fn blocker(
     sides: &mut Sides,
     snapshot: &Snapshot,
     rows: &[Row],
-    ends: &BTreeMap<Place, i64>,
+    ends: &BTreeMap<PartitionKey, i64>,
 ) -> Result<Option<String>, Error> {
     if let Some(pair) = snapshot.pairs.iter().find(|pair| pair.state() == MirrorState::Missing) {
         return Ok(Some(format!("{} has no copy yet", pair.name())));
@@ -166,7 +167,7 @@ fn blocker(
     for (side, client, cluster) in
         [("source", &mut sides.source, &snapshot.source), ("target", &mut sides.target, &snapshot.target)]
     {
-        let stable = client.offsets(cluster, &snapshot.places(), At::Latest, Isolation::ReadCommitted)?;
+        let stable = client.offsets(cluster, &snapshot.places(), OffsetSpec::Latest, Isolation::ReadCommitted)?;
         if let Some(((topic, index), _)) = ends.iter().find(|(place, end)| stable.get(*place) < Some(*end)) {
             return Ok(Some(format!("a transaction is open in {topic}-{index} at the {side}")));
         }

@@ -1,6 +1,6 @@
 //! Mirrors committed offsets and share groups' start offsets. Records keep their offsets, so these need no translation.
 
-use super::{Place, Sides};
+use super::{PartitionKey, Sides};
 use crate::client::Error;
 use client::admin::acls;
 use client::admin::groups::change::commit_with_metadata;
@@ -33,7 +33,7 @@ pub(super) fn visibility_warning(sides: &mut Sides) -> Option<&'static str> {
 
 /// Commits the source's group offsets at the target, capped at the `ends` of the copies. Without `writes`, it is a dry
 /// run.
-pub(super) fn copy(sides: &mut Sides, ends: &BTreeMap<Place, i64>, writes: bool) -> Result<Copied, Error> {
+pub(super) fn copy(sides: &mut Sides, ends: &BTreeMap<PartitionKey, i64>, writes: bool) -> Result<Copied, Error> {
     let mut copied = Copied::default();
     for group in any::list(&mut sides.source)? {
         if let Err(error) = copy_one(sides, &group, ends, writes, &mut copied) {
@@ -46,7 +46,7 @@ pub(super) fn copy(sides: &mut Sides, ends: &BTreeMap<Place, i64>, writes: bool)
 fn copy_one(
     sides: &mut Sides,
     group: &read::Listed,
-    ends: &BTreeMap<Place, i64>,
+    ends: &BTreeMap<PartitionKey, i64>,
     writes: bool,
     copied: &mut Copied,
 ) -> Result<(), Error> {
@@ -68,7 +68,7 @@ fn copy_one(
     let here = any::offsets(&mut sides.target, kind, id)?;
     // Mirrored commits omit the source's leader epochs, so an offset with an epoch was committed by a consumer at the
     // target. A share group's offset does not show who set it, and is never moved back.
-    let is_ahead = |place: &Place, it: &Committed| {
+    let is_ahead = |place: &PartitionKey, it: &Committed| {
         here.get(place).is_some_and(|own| own.offset > it.offset && (own.leader_epoch.is_some() || kind == Kind::Share))
     };
     let is_kept = wanted.iter().any(|(place, it)| is_ahead(place, it));
@@ -77,7 +77,7 @@ fn copy_one(
         .filter(|(place, it)| !is_ahead(place, it))
         .map(|(place, it)| (place, it.offset.min(ends[place]), it.metadata.as_str()));
     // `ends` may be older than what another command has committed since.
-    let is_new = |(place, offset, metadata): &(&Place, i64, &str)| {
+    let is_new = |(place, offset, metadata): &(&PartitionKey, i64, &str)| {
         let is_held = *offset < wanted[*place].offset;
         here.get(*place).is_none_or(|own| {
             if is_held { own.offset < *offset } else { own.offset != *offset || own.metadata != *metadata }

@@ -4,9 +4,10 @@
 
 use super::progress::{DIVERGED, fingerprints};
 use super::tiering::Backlog;
-use super::{Place, batches};
+use super::{PartitionKey, batches};
 use crate::client::{
-    At, Client, Error, FetchFrom, FetchLimits, Isolation, ProduceTo, Produced, Settings, Topics, produce_request,
+    Client, Error, FetchFrom, FetchLimits, Isolation, OffsetSpec, ProduceTo, Produced, Settings, Topics,
+    produce_request,
 };
 use client::admin::records::{Until, purge};
 use protocol::btree::CollectBTree;
@@ -56,17 +57,17 @@ struct Lane<'a> {
     shared: &'a Shared,
     /// The source broker that it fetches from.
     broker: i32,
-    places: &'a [Place],
-    positions: BTreeMap<Place, Position>,
+    places: &'a [PartitionKey],
+    positions: BTreeMap<PartitionKey, Position>,
     /// The upload backlog of each partition whose copy is tiered.
-    backlogs: BTreeMap<Place, Backlog>,
+    backlogs: BTreeMap<PartitionKey, Backlog>,
     /// The partitions that wait for the target's uploads. They have no position.
-    paused: BTreeSet<Place>,
+    paused: BTreeSet<PartitionKey>,
     fetch_count: usize,
 }
 
 /// Mirrors until `stops` is set.
-pub(super) fn run(shared: &Shared, broker: i32, places: &[Place], stops: &AtomicBool) {
+pub(super) fn run(shared: &Shared, broker: i32, places: &[PartitionKey], stops: &AtomicBool) {
     let mut lane = Lane {
         shared,
         broker,
@@ -115,7 +116,8 @@ impl Lane<'_> {
     /// Pauses the partitions that are too far ahead of the target's uploads, and resumes the others.
     fn apply_backpressure(&mut self, target: &mut Client) -> Result<(), Error> {
         let shared = self.shared;
-        let exceeds = |place: &Place, bytes: u64| shared.backlog_limit(&place.0).is_some_and(|limit| bytes > limit);
+        let exceeds =
+            |place: &PartitionKey, bytes: u64| shared.backlog_limit(&place.0).is_some_and(|limit| bytes > limit);
         let ahead = self.backlogs.iter().filter(|(place, backlog)| exceeds(place, backlog.size_bytes()));
         let ahead = Vec::from_iter(ahead.map(|(place, _)| place.clone()));
         if ahead.is_empty() {
@@ -126,8 +128,9 @@ impl Lane<'_> {
         let wanted = Vec::from_iter(ahead.iter().map(|(topic, index)| (topic.as_str(), *index)));
         let names = Vec::from_iter(wanted.iter().map(|(topic, _)| *topic).collect_set());
         let cluster = target.metadata(Topics::Named(&names))?;
-        let pending = target.offsets(&cluster, &wanted, At::EarliestPendingUpload, Isolation::ReadUncommitted)?;
-        let stable = target.offsets(&cluster, &wanted, At::Latest, Isolation::ReadCommitted)?;
+        let pending =
+            target.offsets(&cluster, &wanted, OffsetSpec::EarliestPendingUpload, Isolation::ReadUncommitted)?;
+        let stable = target.offsets(&cluster, &wanted, OffsetSpec::Latest, Isolation::ReadCommitted)?;
 
         self.paused.clear();
         for place in ahead {
@@ -146,7 +149,7 @@ impl Lane<'_> {
         Ok(())
     }
 
-    fn invalidate(&mut self, place: &Place, why: &dyn std::fmt::Display) {
+    fn invalidate(&mut self, place: &PartitionKey, why: &dyn std::fmt::Display) {
         self.positions.remove(place);
         let (name, why) = (format!("{}-{}: ", place.0, place.1), why.to_string());
         let _ = self.shared.notices.send(format!("{name}{}", why.trim_start_matches(&name)));
@@ -159,9 +162,10 @@ impl Lane<'_> {
         let names = Vec::from_iter(unresolved.iter().map(|(topic, _)| *topic).collect_set());
         let (source_cluster, target_cluster) =
             (source.metadata(Topics::Named(&names))?, target.metadata(Topics::Named(&names))?);
-        let ends = target.offsets(&target_cluster, &unresolved, At::Latest, Isolation::Appended)?;
-        let starts = source.offsets(&source_cluster, &unresolved, At::Earliest, Isolation::ReadUncommitted)?;
-        let source_ends = source.offsets(&source_cluster, &unresolved, At::Latest, Isolation::ReadUncommitted)?;
+        let ends = target.offsets(&target_cluster, &unresolved, OffsetSpec::Latest, Isolation::Appended)?;
+        let starts = source.offsets(&source_cluster, &unresolved, OffsetSpec::Earliest, Isolation::ReadUncommitted)?;
+        let source_ends =
+            source.offsets(&source_cluster, &unresolved, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
         let (copied, original) =
             (fingerprints(target, &target_cluster, &ends)?, fingerprints(source, &source_cluster, &ends)?);
         for (place, &end) in &ends {
@@ -194,7 +198,7 @@ impl Lane<'_> {
         from.rotate_left(first);
         let limits =
             FetchLimits { max_bytes: FETCH_BYTES.0, partition_max_bytes: FETCH_BYTES.1, ..FetchLimits::default() };
-        let mut by_leader: BTreeMap<i32, BTreeMap<Place, (Vec<u8>, i64)>> = BTreeMap::new();
+        let mut by_leader: BTreeMap<i32, BTreeMap<PartitionKey, (Vec<u8>, i64)>> = BTreeMap::new();
         for fetched in source.fetch(self.broker, &from, &limits)? {
             let place = (fetched.topic, fetched.partition);
             let Some(&Position { end, start, leader: (leader, epoch) }) = self.positions.get(&place) else { continue };
@@ -221,7 +225,12 @@ impl Lane<'_> {
 
     /// Handles offsets that the source deleted before they were mirrored. It has also deleted all that the copy holds,
     /// so the copy's records are deleted too.
-    fn skip_deleted(&self, target: &mut Client, (topic, partition): &Place, missed: Range<i64>) -> Result<(), String> {
+    fn skip_deleted(
+        &self,
+        target: &mut Client,
+        (topic, partition): &PartitionKey,
+        missed: Range<i64>,
+    ) -> Result<(), String> {
         if missed.start > 0 {
             let purged = purge(target, &[Until { topic: topic.clone(), partition: *partition, offset: missed.start }]);
             purged
@@ -242,7 +251,7 @@ impl Lane<'_> {
         &mut self,
         target: &mut Client,
         leader: i32,
-        sets: &BTreeMap<Place, (Vec<u8>, i64)>,
+        sets: &BTreeMap<PartitionKey, (Vec<u8>, i64)>,
     ) -> Result<(), Error> {
         let rows: Vec<_> = sets
             .iter()

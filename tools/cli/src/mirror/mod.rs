@@ -25,7 +25,7 @@ use crate::io::Io;
 use crate::options::{ClusterArgs, Output};
 use crate::topic_filter::TopicFilter;
 use clap::{Args, Subcommand};
-use client::admin::groups::plan::Place;
+use client::admin::groups::plan::PartitionKey;
 use std::path::PathBuf;
 
 /// The target knows its copies, but not which topics were left out on purpose.

@@ -2,8 +2,8 @@
 
 use super::batches::{self, Fingerprint};
 use super::topics::{MirrorState, Snapshot};
-use super::{Place, SAME_SELECTION, Sides};
-use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation};
+use super::{PartitionKey, SAME_SELECTION, Sides};
+use crate::client::{Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, OffsetSpec};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::{Output, print_json};
@@ -25,9 +25,9 @@ pub(super) const DIVERGED: &str = "the source has lost or replaced records that 
 pub(super) fn fingerprints(
     client: &mut Client,
     cluster: &Cluster,
-    ends: &BTreeMap<Place, i64>,
-) -> Result<BTreeMap<Place, Option<Fingerprint>>, Error> {
-    let mut found: BTreeMap<Place, _> =
+    ends: &BTreeMap<PartitionKey, i64>,
+) -> Result<BTreeMap<PartitionKey, Option<Fingerprint>>, Error> {
+    let mut found: BTreeMap<PartitionKey, _> =
         ends.iter().filter(|(_, end)| **end == 0).map(|(place, _)| (place.clone(), None)).collect_map();
     let by_leader =
         client::grouped(ends.iter().filter(|(_, end)| **end > 0).filter_map(|((topic, partition), end)| {
@@ -52,7 +52,7 @@ pub(super) fn fingerprints(
 /// One partition of a mirrored topic. An end offset is `None` while no leader reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
-    pub(super) place: Place,
+    pub(super) place: PartitionKey,
     pub(super) source_end: Option<i64>,
     pub(super) copy_end: Option<i64>,
     pub(super) has_diverged: bool,
@@ -70,11 +70,12 @@ impl Row {
 pub(super) fn rows(sides: &mut Sides, snapshot: &Snapshot) -> Result<Vec<Row>, Error> {
     let places = snapshot.places();
     // Read the target first, so that a copy never appears to be ahead of a source that has not diverged.
-    let copy_ends = sides.target.offsets(&snapshot.target, &places, At::Latest, Isolation::ReadUncommitted)?;
-    let source_ends = sides.source.offsets(&snapshot.source, &places, At::Latest, Isolation::ReadUncommitted)?;
+    let copy_ends = sides.target.offsets(&snapshot.target, &places, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
+    let source_ends =
+        sides.source.offsets(&snapshot.source, &places, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
     let here = fingerprints(&mut sides.target, &snapshot.target, &copy_ends)?;
     let there = fingerprints(&mut sides.source, &snapshot.source, &copy_ends)?;
-    let row = |place: Place| {
+    let row = |place: PartitionKey| {
         let (source_end, copy_end) = (source_ends.get(&place).copied(), copy_ends.get(&place).copied());
         let compared = here.get(&place).zip(there.get(&place));
         let differs = matches!(compared, Some((Some(here), Some(there))) if here != there);
@@ -94,8 +95,8 @@ pub(super) fn stuck(sides: &mut Sides, snapshot: &Snapshot) -> Result<Vec<(Strin
     let own = of(MirrorState::Writable)
         .flat_map(|pair| pair.source.topic.partitions.iter().map(|it| (pair.name(), it.index)));
     let own: Vec<_> = own.collect();
-    let here = sides.target.offsets(&snapshot.target, &own, At::Latest, Isolation::ReadUncommitted)?;
-    let there = sides.source.offsets(&snapshot.source, &own, At::Latest, Isolation::ReadUncommitted)?;
+    let here = sides.target.offsets(&snapshot.target, &own, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
+    let there = sides.source.offsets(&snapshot.source, &own, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
     let mut shorter: Vec<&str> = there
         .iter()
         .filter(|(place, end)| **end > here.get(*place).copied().unwrap_or(0))

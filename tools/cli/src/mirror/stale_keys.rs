@@ -4,24 +4,29 @@
 //! sees it, and nothing in the offsets shows that, because compaction leaves gaps anyway. So both logs are read.
 
 use super::topics::{Pair, Snapshot};
-use super::{Place, Sides};
-use crate::client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation};
+use super::{PartitionKey, Sides};
+use crate::client::{Client, Cluster, FetchFrom, FetchLimits, Isolation, OffsetSpec};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::signs;
+use crate::options::progress_mode;
 use crate::progress::{Progress, counted};
 use client::consumer::each_record;
-use client::record::Consumed;
+use client::record::ConsumerRecord;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 
 /// Fails if a copy has such keys. Both sides must be idle, and end at `ends`.
-pub(super) fn check(sides: &mut Sides, snapshot: &Snapshot, ends: &BTreeMap<Place, i64>, io: &mut Io<'_>) -> Outcome {
+pub(super) fn check(
+    sides: &mut Sides,
+    snapshot: &Snapshot,
+    ends: &BTreeMap<PartitionKey, i64>,
+    io: &mut Io<'_>,
+) -> Outcome {
     let is_compacted = |pair: &&Pair| pair.source.value("cleanup.policy").is_some_and(|it| it.contains("compact"));
-    let progress = Progress::begin(signs(io), "comparing the keys of compacted topics");
+    let progress = Progress::begin(progress_mode(io), "comparing the keys of compacted topics");
     for topic in snapshot.mirrored().filter(is_compacted).map(Pair::name) {
         for ((_, partition), &end) in ends.range((topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX)) {
-            progress.say(format!("comparing the keys of {topic}-{partition}"));
+            progress.set_message(format!("comparing the keys of {topic}-{partition}"));
             let stale = stale_offsets(sides, snapshot, (topic, *partition), end)?;
             let Some(first) = stale.iter().min() else { continue };
 
@@ -69,7 +74,7 @@ fn read(
     cluster: &Cluster,
     (topic, partition): (&str, i32),
     end: i64,
-    mut visit: impl FnMut(&Consumed<'_>),
+    mut visit: impl FnMut(&ConsumerRecord<'_>),
 ) -> Result<i64, Failure> {
     let leader = cluster.leader(topic, partition)?;
     let limits = FetchLimits { min_bytes: 0, isolation: Isolation::ReadCommitted, ..FetchLimits::default() };
@@ -88,6 +93,6 @@ fn read(
 }
 
 fn log_start(client: &mut Client, cluster: &Cluster, (topic, partition): (&str, i32)) -> Result<i64, Failure> {
-    let starts = client.offsets(cluster, &[(topic, partition)], At::Earliest, Isolation::ReadUncommitted)?;
+    let starts = client.offsets(cluster, &[(topic, partition)], OffsetSpec::Earliest, Isolation::ReadUncommitted)?;
     starts.into_values().next().ok_or_else(|| Failure::failed(format!("{topic}-{partition} has no leader")))
 }

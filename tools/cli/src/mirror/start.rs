@@ -3,13 +3,13 @@
 
 use super::lane::{self, Shared};
 use super::topics::{self, MirrorState, Snapshot};
-use super::{Place, Sides, SidesArgs, groups};
-use crate::client::{At, Error, Isolation, Settings};
+use super::{PartitionKey, Sides, SidesArgs, groups};
+use crate::client::{Error, Isolation, OffsetSpec, Settings};
 use crate::console::interrupt::Interrupt;
 use crate::exit::Exit;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::progress::{Signs, bytes, counted};
+use crate::progress::{ProgressMode, bytes, counted};
 use clap::Args;
 use client::admin::records::{Until, purge};
 use protocol::Uuid;
@@ -42,7 +42,7 @@ pub(super) struct StartArgs {
 /// never accepts a batch twice.
 struct Running {
     /// Each partition with the topic id of its copy, which changes if the copy is deleted and created again.
-    places: Vec<(Place, Uuid)>,
+    places: Vec<(PartitionKey, Uuid)>,
     stops: Arc<AtomicBool>,
 }
 
@@ -66,7 +66,7 @@ pub(super) fn run(args: &StartArgs, io: &mut Io<'_>) -> Outcome {
     let interrupt = Interrupt::watch();
     let mut sides = args.sides.connect(io)?;
     groups::visibility_warning(&mut sides).into_iter().for_each(|warning| io.notice(warning));
-    let quiet = |settings: &Settings| Settings { signs: Signs::None, ..settings.clone() };
+    let quiet = |settings: &Settings| Settings { signs: ProgressMode::None, ..settings.clone() };
     let (notices, received) = mpsc::channel();
     let shared = Shared {
         source: quiet(sides.source.settings()),
@@ -114,8 +114,8 @@ impl Mirror<'_> {
         self.assign(&snapshot);
         let places = snapshot.places();
         let Sides { source, target, .. } = &mut self.sides;
-        let ends = target.offsets(&snapshot.target, &places, At::Latest, Isolation::ReadUncommitted)?;
-        let source_ends = source.offsets(&snapshot.source, &places, At::Latest, Isolation::ReadUncommitted)?;
+        let ends = target.offsets(&snapshot.target, &places, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
+        let source_ends = source.offsets(&snapshot.source, &places, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
         let lag = ends.iter().filter_map(|(place, end)| Some((source_ends.get(place)? - end).max(0))).sum();
         self.report(&snapshot, lag, io);
         self.follow_starts(&snapshot, &ends)?;
@@ -164,7 +164,7 @@ impl Mirror<'_> {
                 ((topic.to_owned(), index), snapshot.target.topic(topic)?.id),
             ))
         }));
-        let mut wanted: HashMap<(i32, usize), Vec<(Place, Uuid)>> = HashMap::new();
+        let mut wanted: HashMap<(i32, usize), Vec<(PartitionKey, Uuid)>> = HashMap::new();
         for (broker, places) in by_broker {
             for (at, place) in places.into_iter().enumerate() {
                 wanted.entry((broker, at % usize::from(self.args.connections))).or_default().push(place);
@@ -186,10 +186,12 @@ impl Mirror<'_> {
     }
 
     /// Advances the copies' log start offsets to those of the source.
-    fn follow_starts(&mut self, snapshot: &Snapshot, ends: &BTreeMap<Place, i64>) -> Result<(), Error> {
+    fn follow_starts(&mut self, snapshot: &Snapshot, ends: &BTreeMap<PartitionKey, i64>) -> Result<(), Error> {
         let places = snapshot.places();
-        let here = self.sides.target.offsets(&snapshot.target, &places, At::Earliest, Isolation::ReadUncommitted)?;
-        let there = self.sides.source.offsets(&snapshot.source, &places, At::Earliest, Isolation::ReadUncommitted)?;
+        let here =
+            self.sides.target.offsets(&snapshot.target, &places, OffsetSpec::Earliest, Isolation::ReadUncommitted)?;
+        let there =
+            self.sides.source.offsets(&snapshot.source, &places, OffsetSpec::Earliest, Isolation::ReadUncommitted)?;
         let due = there
             .into_iter()
             .filter(|(place, start)| here.get(place).is_some_and(|own| own < start) && ends.get(place) >= Some(start));

@@ -50,7 +50,7 @@ pub fn run(args: &GetOffsetsArgs, io: &mut Io<'_>) -> Outcome {
         None => vec![Rule::of(args.topic.as_deref(), args.partitions.as_deref())?],
     };
     let at = which::point(&args.time)?;
-    let mut client = args.cluster.or_older("--broker-list", args.broker_list.as_deref(), io).connect(io)?;
+    let mut client = args.cluster.or_deprecated_alias("--broker-list", args.broker_list.as_deref(), io).connect(io)?;
     let cluster = client.metadata(Topics::All)?;
     let partitions = which::partitions(&cluster, &rules, !args.exclude_internal_topics);
     if partitions.is_empty() {

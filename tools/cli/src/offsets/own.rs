@@ -1,7 +1,7 @@
 //! `ringlog offsets`: prints the log start and end offsets, or the offset for a timestamp.
 
 use super::which::{self, Rule};
-use crate::client::{At, Client, Cluster, FoundOffset, Isolation, Topics};
+use crate::client::{Client, Cluster, FoundOffset, Isolation, OffsetSpec, Topics};
 use crate::failure::{self, Failure, Outcome};
 use crate::io::Io;
 use crate::options::{ClusterArgs, Output, print_json};
@@ -58,7 +58,7 @@ fn list_offsets(
     client: &mut Client,
     cluster: &Cluster,
     partitions: &[(&str, i32)],
-    at: At,
+    at: OffsetSpec,
 ) -> Result<Vec<FoundOffset>, Failure> {
     let wanted: Vec<_> = partitions.iter().map(|(topic, partition)| (*topic, *partition, at)).collect();
     Ok(client.list_offsets(cluster, &wanted, Isolation::ReadUncommitted)?)
@@ -68,7 +68,7 @@ fn one_point(
     client: &mut Client,
     cluster: &Cluster,
     partitions: &[(&str, i32)],
-    at: At,
+    at: OffsetSpec,
     output: Output,
     io: &mut Io<'_>,
 ) -> Outcome {
@@ -98,8 +98,8 @@ fn both_ends(
     output: Output,
     io: &mut Io<'_>,
 ) -> Outcome {
-    let first = list_offsets(client, cluster, partitions, At::Earliest)?;
-    let end = list_offsets(client, cluster, partitions, At::Latest)?;
+    let first = list_offsets(client, cluster, partitions, OffsetSpec::Earliest)?;
+    let end = list_offsets(client, cluster, partitions, OffsetSpec::Latest)?;
     let mut table = Table::new(&["TOPIC", "PARTITION", "FIRST", "END", "RECORDS"]);
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
     // Both lists have the same order, and contain every requested partition.

@@ -1,21 +1,21 @@
 //! Parses `--topic-partitions`, `--partitions` and `--time`, which select partitions and the offset to look up.
 
-use crate::client::{At, Cluster};
+use crate::client::{Cluster, OffsetSpec};
 use crate::failure::Failure;
 use crate::topic_filter::TopicFilter;
 
 /// The named offset specs that `--time` accepts.
-const NAMES: [(&str, At); 6] = [
-    ("latest", At::Latest),
-    ("earliest", At::Earliest),
-    ("max-timestamp", At::MaxTimestamp),
-    ("earliest-local", At::EarliestLocal),
-    ("latest-tiered", At::LatestTiered),
-    ("earliest-pending-upload", At::EarliestPendingUpload),
+const NAMES: [(&str, OffsetSpec); 6] = [
+    ("latest", OffsetSpec::Latest),
+    ("earliest", OffsetSpec::Earliest),
+    ("max-timestamp", OffsetSpec::MaxTimestamp),
+    ("earliest-local", OffsetSpec::EarliestLocal),
+    ("latest-tiered", OffsetSpec::LatestTiered),
+    ("earliest-pending-upload", OffsetSpec::EarliestPendingUpload),
 ];
 
 /// Parses an offset spec: its name, its ListOffsets sentinel, or a timestamp in milliseconds.
-pub(super) fn point(text: &str) -> Result<At, Failure> {
+pub(super) fn point(text: &str) -> Result<OffsetSpec, Failure> {
     if let Some((_, at)) = NAMES.iter().find(|(name, _)| *name == text) {
         return Ok(*at);
     }
@@ -28,7 +28,7 @@ pub(super) fn point(text: &str) -> Result<At, Failure> {
         Failure::usage(text)
     };
     let number = text.parse().map_err(|_| invalid().did_you_mean(text, names))?;
-    At::from_code(number).ok_or_else(invalid)
+    OffsetSpec::from_code(number).ok_or_else(invalid)
 }
 
 /// A pattern that selects partitions of topics.
@@ -108,16 +108,16 @@ mod tests {
     #[test]
     fn points() {
         for (text, expect) in [
-            ("latest", At::Latest),
-            ("-1", At::Latest),
-            ("earliest", At::Earliest),
-            ("-2", At::Earliest),
-            ("-3", At::MaxTimestamp),
-            ("earliest-local", At::EarliestLocal),
-            ("-5", At::LatestTiered),
-            ("earliest-pending-upload", At::EarliestPendingUpload),
-            ("1700000000000", At::Time(1_700_000_000_000)),
-            ("0", At::Time(0)),
+            ("latest", OffsetSpec::Latest),
+            ("-1", OffsetSpec::Latest),
+            ("earliest", OffsetSpec::Earliest),
+            ("-2", OffsetSpec::Earliest),
+            ("-3", OffsetSpec::MaxTimestamp),
+            ("earliest-local", OffsetSpec::EarliestLocal),
+            ("-5", OffsetSpec::LatestTiered),
+            ("earliest-pending-upload", OffsetSpec::EarliestPendingUpload),
+            ("1700000000000", OffsetSpec::Time(1_700_000_000_000)),
+            ("0", OffsetSpec::Time(0)),
         ] {
             assert_eq!(point(text).expect(text), expect, "{text}");
         }

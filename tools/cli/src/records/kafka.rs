@@ -57,7 +57,7 @@ fn exception(error: &Error) -> String {
         Error::Refused { code: ErrorCode::OffsetOutOfRange, message: None, .. } => {
             "the offset lies outside what the partition holds".to_owned()
         }
-        _ => error.words(),
+        _ => error.broker_message(),
     };
-    error.code().map_or_else(|| error.words(), |code| format!("{}: {reason}", java::exception_class(code)))
+    error.code().map_or_else(|| error.broker_message(), |code| format!("{}: {reason}", java::exception_class(code)))
 }

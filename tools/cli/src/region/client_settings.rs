@@ -158,7 +158,7 @@ fn read_defaults(client: &mut Client) -> Result<Items, Error> {
 }
 
 fn read_features(client: &mut Client) -> Result<Items, Error> {
-    let address = client.home()?.address().clone();
+    let address = client.bootstrap_connection()?.address().clone();
     let levels = client.hello(&address)?.finalized.clone();
     let item = |name: &&str| (format!("feature {name}"), levels.get(*name).copied().unwrap_or(0).to_string());
     Ok(FEATURES.iter().map(item).collect_map())

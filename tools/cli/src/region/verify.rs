@@ -2,7 +2,7 @@
 //! sides itself, so that a fault in replication cannot hide from it. Whatever cannot be read counts as a difference.
 
 use super::state::{self, State};
-use crate::client::{At, Client, Cluster, Error, Isolation, Topic, Topics};
+use crate::client::{Client, Cluster, Error, Isolation, OffsetSpec, Topic, Topics};
 use crate::failure::{Failure, Outcome};
 use client::admin::configs::resource::{Entry, Source};
 use client::admin::groups::{read, share};
@@ -81,11 +81,11 @@ pub(super) fn compare(
 
     let places = shared.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it.index)));
     let places = Vec::from_iter(places);
-    let own_starts = follower.offsets(&here, &places, At::Earliest, Isolation::ReadUncommitted)?;
-    let own_ends = follower.offsets(&here, &places, At::Latest, Isolation::ReadUncommitted)?;
-    let starts = primary.offsets(&there, &places, At::Earliest, Isolation::ReadUncommitted)?;
-    let stable = primary.offsets(&there, &places, At::Latest, Isolation::ReadCommitted)?;
-    let ends = primary.offsets(&there, &places, At::Latest, Isolation::Appended)?;
+    let own_starts = follower.offsets(&here, &places, OffsetSpec::Earliest, Isolation::ReadUncommitted)?;
+    let own_ends = follower.offsets(&here, &places, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
+    let starts = primary.offsets(&there, &places, OffsetSpec::Earliest, Isolation::ReadUncommitted)?;
+    let stable = primary.offsets(&there, &places, OffsetSpec::Latest, Isolation::ReadCommitted)?;
+    let ends = primary.offsets(&there, &places, OffsetSpec::Latest, Isolation::Appended)?;
     for place in places.iter().map(|&(topic, index)| (topic.to_owned(), index)) {
         let name = format!("{}-{}", place.0, place.1);
         // Equal offsets mean equal records only after a fetch has compared the leader epochs.

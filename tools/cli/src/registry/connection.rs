@@ -3,7 +3,7 @@
 use crate::client::Settings;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::progress::{Progress, Signs};
+use crate::progress::{Progress, ProgressMode};
 use clap::Args;
 use registry_client::{Client, Error};
 use std::collections::BTreeMap;
@@ -83,14 +83,14 @@ impl Registry {
     /// The registry that the properties of a formatter or reader name. They are options, and so override the
     /// environment.
     pub(crate) fn of_tool(properties: BTreeMap<String, String>) -> Result<Registry, Failure> {
-        Registry::at(properties.get(URL_KEY).cloned().or_else(url_variable), properties, Signs::Lines)
+        Registry::at(properties.get(URL_KEY).cloned().or_else(url_variable), properties, ProgressMode::Lines)
     }
 
     /// The registry at `url`, or else the one that the properties name. No request is sent yet.
     pub(super) fn at(
         url: Option<String>,
         mut properties: BTreeMap<String, String>,
-        signs: Signs,
+        progress_mode: ProgressMode,
     ) -> Result<Registry, Failure> {
         // librdkafka's name, which the broker's client accepts too.
         if let Some(path) = properties.remove("ssl.ca.location") {
@@ -99,7 +99,8 @@ impl Registry {
         let url = url.or_else(|| properties.get(URL_KEY).cloned());
         let client = Client::with_properties(url.as_deref().unwrap_or(DEFAULT_URL), &properties);
         let client = client.map_err(|error| Failure::usage(error.to_string()))?;
-        let client = client.with_guard(move || Progress::begin(signs, "waiting for the schema registry to respond"));
+        let client =
+            client.with_guard(move || Progress::begin(progress_mode, "waiting for the schema registry to respond"));
         Ok(Registry { client, is_default: url.is_none(), has_sasl: false })
     }
 

@@ -10,8 +10,8 @@ use crate::client::read_file;
 use crate::console::interrupt::Interrupt;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::{Output, print_json, signs};
-use crate::progress::{Progress, Signs, counted};
+use crate::options::{Output, print_json, progress_mode};
+use crate::progress::{Progress, ProgressMode, counted};
 use clap::Args;
 use client::text::escaped;
 use registry_client::subject::context;
@@ -49,12 +49,12 @@ pub(super) struct Step {
 pub(super) fn run(target: &Registry, args: &ImportArgs, output: Output, io: &mut Io<'_>) -> Outcome {
     let entries = args.from_config.as_deref().map(read_file).transpose()?.unwrap_or_default();
     let properties = entries.into_iter().map(|it| (it.key, it.value)).collect();
-    let source = Registry::at(Some(args.from.clone()), properties, Signs::None)?;
+    let source = Registry::at(Some(args.from.clone()), properties, ProgressMode::None)?;
 
-    let progress = Progress::begin(signs(io), "comparing the registries".to_owned());
+    let progress = Progress::begin(progress_mode(io), "comparing the registries".to_owned());
     let steps = plan(&source, target)?;
     if !args.dry_run && !steps.is_empty() {
-        progress.say(format!("making {}", counted(steps.len() as u64, "change")));
+        progress.set_message(format!("making {}", counted(steps.len() as u64, "change")));
         let interrupt = Interrupt::watch();
         apply(target, &steps, &|| interrupt.is_requested())?;
     }

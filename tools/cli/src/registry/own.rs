@@ -7,7 +7,7 @@ use super::{KEYS, Registry, RegistryArgs};
 use crate::client::{Settings, read_file};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::{Output, print_json, signs};
+use crate::options::{Output, print_json, progress_mode};
 use crate::table::Table;
 use clap::{Args, Subcommand};
 use client::text::{escaped, escaped_json, escaped_message};
@@ -135,7 +135,7 @@ pub(super) fn run(args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
     }
     // An import reports its own progress.
     if !matches!(args.action, Action::Import(_)) {
-        settings.signs = signs(io);
+        settings.signs = progress_mode(io);
     }
     let registry = args.registry.open(&settings, entries.into_iter().map(|it| (it.key, it.value)))?;
     run_on(&registry, args, io)

@@ -4,7 +4,7 @@
 use crate::console::json_lines;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::signs;
+use crate::options::progress_mode;
 use crate::progress::Progress;
 use clap::Args;
 use client::admin::strays::Stray;
@@ -41,7 +41,7 @@ pub(super) fn run(args: &ReadArgs, io: &mut Io<'_>) -> Outcome {
 
     let mut transactions = Transactions::default();
     for (base, segment) in &segments {
-        let progress = Progress::begin(signs(io), format!("checking {}", segment.display()));
+        let progress = Progress::begin(progress_mode(io), format!("checking {}", segment.display()));
         let corrupt = each_batch(segment, *base, |batch| {
             transactions.note(batch);
             Ok(())

@@ -163,7 +163,7 @@ fn describe(client: &mut Client, names: &[String], output: Output, io: &mut Io<'
     if let Some(missing) = names.iter().find(|name| cluster.topic(name).is_none()) {
         return Err(no_such_topic(missing, &cluster));
     }
-    let described = read::by_name(client, &names, read::PARTITIONS_PER_ANSWER)?;
+    let described = read::by_name(client, &names, read::PARTITIONS_PER_PAGE)?;
     let tiers = Tiers::read(client, &described, io);
     if output == Output::Json {
         let topics: Vec<Value> = described.iter().map(|topic| document(topic, &tiers)).collect();

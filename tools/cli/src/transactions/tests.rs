@@ -2,7 +2,7 @@
 //! from offset 42.
 
 use crate::Command;
-use crate::client::fake::{self, Asked, Peer};
+use crate::client::fake::{self, Peer, ReceivedRequest};
 use crate::io::Io;
 use clap::{CommandFactory, Parser};
 use protocol::messages::*;
@@ -29,7 +29,7 @@ fn ongoing(partitions: &[i32]) -> Model {
     Model { known: Some(("Ongoing", partitions.to_vec())), ..Model::default() }
 }
 
-fn respond(model: &mut Model, peer: &mut Peer, received: &Asked) {
+fn respond(model: &mut Model, peer: &mut Peer, received: &ReceivedRequest) {
     macro_rules! reply {
         ($response:expr) => {{
             let response = $response;

@@ -5,7 +5,7 @@ pub mod shell;
 
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::progress::{Progress, Signs};
+use crate::progress::{Progress, ProgressMode};
 use ::zookeeper::client::{ClientError, Session};
 use client::Address;
 use security::Protocol;
@@ -55,10 +55,11 @@ fn server(word: &str) -> Option<Address> {
 
 impl ConnectString {
     /// A session with the first server that grants one.
-    fn open(&self, signs: Signs) -> Result<Session<TcpStream>, Failure> {
-        let (mut causes, progress) = (Vec::new(), Progress::begin(signs, ""));
+    fn open(&self, progress_mode: ProgressMode) -> Result<Session<TcpStream>, Failure> {
+        let (mut causes, progress) = (Vec::new(), Progress::begin(progress_mode, ""));
         for server in &self.servers {
-            progress.say(format!("waiting for {server} to open a ZooKeeper session; a broker's port never does"));
+            progress
+                .set_message(format!("waiting for {server} to open a ZooKeeper session; a broker's port never does"));
             match connect(server).map_err(ClientError::from).and_then(Session::open) {
                 Ok(session) => return Ok(session),
                 Err(error) => causes.push(format!("{server}: {error}")),
@@ -74,8 +75,8 @@ impl ConnectString {
     }
 
     /// The live brokers' listeners that speak `protocol`, as a bootstrap list.
-    pub(crate) fn brokers(&self, protocol: Protocol, signs: Signs) -> Result<String, Failure> {
-        let (mut session, parent) = (self.open(signs)?, self.absolute("/brokers/ids"));
+    pub(crate) fn brokers(&self, protocol: Protocol, progress_mode: ProgressMode) -> Result<String, Failure> {
+        let (mut session, parent) = (self.open(progress_mode)?, self.absolute("/brokers/ids"));
         let failed = |error| Failure::failed(format!("{parent}: {error}"));
         let ids = session.children(&parent).map_err(|error| {
             failed(error).hint("give the same chroot path as the brokers' zookeeper.connect, as in HOST:2181/kafka")

@@ -3,7 +3,7 @@
 use super::ConnectString;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::signs;
+use crate::options::progress_mode;
 use ::zookeeper::client::{ClientError, Content};
 use clap::Args;
 use client::input::Decoded;
@@ -56,7 +56,7 @@ pub fn run(args: &ShellArgs, io: &mut Io<'_>) -> Outcome {
 
     // Scripts skip these lines by their count.
     writeln!(io.out, "Connecting to {server}")?;
-    drop(target.open(signs(io))?);
+    drop(target.open(progress_mode(io))?);
     if command.is_empty() {
         writeln!(io.out, "Welcome to ZooKeeper!\nJLine support is disabled")?;
     }
@@ -106,7 +106,7 @@ fn execute(target: &ConnectString, line: &str, io: &mut Io<'_>) -> Outcome {
     }
 
     let failed = |error: ClientError| Failure::failed(format!("{error}: {path}"));
-    let mut session = target.open(signs(io))?;
+    let mut session = target.open(progress_mode(io))?;
     let content = session.content(&target.absolute(path)).map_err(failed)?;
     match verb {
         "ls" if flags.contains(&"-R") => {

@@ -11,7 +11,7 @@ use client::admin::{configs, groups, health, json};
 use client::exit::Exit;
 use client::failure::Failure;
 use client::lag::rules::Status;
-use client::{At, Client, Isolation, Topics};
+use client::{Client, Isolation, OffsetSpec, Topics};
 use protocol::btree::CollectBTree;
 use security::acl::Operation;
 use serde_json::{Value, json};
@@ -213,7 +213,7 @@ fn topic(caller: &Caller, name: &str) -> Result<Value, Failure> {
     let partitions = &cluster.require(name)?.partitions;
     let wanted = Vec::from_iter(partitions.iter().map(|it| (name, it.index)));
     let mut offsets = |at| client.offsets(&cluster, &wanted, at, Isolation::default()).unwrap_or_default();
-    let (starts, ends) = (offsets(At::Earliest), offsets(At::Latest));
+    let (starts, ends) = (offsets(OffsetSpec::Earliest), offsets(OffsetSpec::Latest));
     let rows = partitions.iter().map(|it| {
         let at = &(name.to_owned(), it.index);
         json!({ "partition": it.index, "leader": it.leader, "replicas": it.replicas, "isr": it.isr, "start": starts.get(at), "end": ends.get(at) })

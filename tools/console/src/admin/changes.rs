@@ -5,7 +5,7 @@ use super::{Caller, access, produce};
 use crate::Console;
 use crate::http::Request;
 use client::admin::configs::resource::Change;
-use client::admin::groups::plan::Place;
+use client::admin::groups::plan::PartitionKey;
 use client::admin::groups::reset::{self, Scenario};
 use client::admin::topics::IfMissing;
 use client::admin::{configs, groups, json, topics};
@@ -93,7 +93,7 @@ fn inline_hints(failure: Failure) -> Failure {
 }
 
 /// One or more lines of `TOPIC PARTITION OFFSET`.
-fn parse_offsets(text: &str) -> Option<Vec<(Place, i64)>> {
+fn parse_offsets(text: &str) -> Option<Vec<(PartitionKey, i64)>> {
     let row = |line: &str| {
         let [topic, partition, offset] = <[&str; 3]>::try_from(Vec::from_iter(line.splitn(3, ' '))).ok()?;
         Some(((topic.to_owned(), partition.parse().ok()?), offset.parse().ok()?))

@@ -5,7 +5,7 @@ use super::group_records;
 use crate::http::Request;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use client::failure::Failure;
-use client::record::Consumed;
+use client::record::ConsumerRecord;
 use registry_client::{Codec, Undecoded};
 use schemas::Style;
 use schemas::wire::{self, SchemaId};
@@ -78,7 +78,7 @@ impl Decoder {
     }
 
     /// What a filter searches: the JSON, or else the bytes.
-    pub(super) fn searched<'a>(&mut self, record: &'a Consumed<'_>, part: Part) -> Cow<'a, [u8]> {
+    pub(super) fn searched<'a>(&mut self, record: &'a ConsumerRecord<'_>, part: Part) -> Cow<'a, [u8]> {
         match self.decode(record, part) {
             Outcome::Decoded { json, .. } => Cow::Owned(json.into_bytes()),
             Outcome::Plain | Outcome::Failed(_) => Cow::Borrowed(part.bytes(record).unwrap_or_default()),
@@ -86,7 +86,7 @@ impl Decoder {
     }
 
     /// A line of the `messages` and `records` streams.
-    pub(super) fn render(&mut self, record: &Consumed<'_>, extent: Extent) -> Value {
+    pub(super) fn render(&mut self, record: &ConsumerRecord<'_>, extent: Extent) -> Value {
         let mut remaining_bytes = extent.part;
         let headers = record.headers.iter().map_while(|(name, value)| {
             remaining_bytes = remaining_bytes
@@ -114,7 +114,7 @@ impl Decoder {
         }})
     }
 
-    fn decode(&mut self, record: &Consumed<'_>, part: Part) -> Outcome {
+    fn decode(&mut self, record: &ConsumerRecord<'_>, part: Part) -> Outcome {
         let Some(bytes) = part.bytes(record) else { return Outcome::Plain };
         let (format, result) = match self.methods[part as usize] {
             Method::None => return Outcome::Plain,
@@ -131,7 +131,7 @@ impl Decoder {
         result.map_or_else(Outcome::Failed, |json| Outcome::Decoded { json, format, schema: None })
     }
 
-    fn decode_with_schema(&mut self, record: &Consumed<'_>, part: Part, bytes: &[u8]) -> Outcome {
+    fn decode_with_schema(&mut self, record: &ConsumerRecord<'_>, part: Part, bytes: &[u8]) -> Outcome {
         let (suffix, header_name) = match part {
             Part::Key => ("key", wire::KEY_HEADER),
             Part::Value => ("value", wire::VALUE_HEADER),
@@ -154,7 +154,7 @@ impl Decoder {
 }
 
 impl Part {
-    fn bytes<'a>(self, record: &'a Consumed<'_>) -> Option<&'a [u8]> {
+    fn bytes<'a>(self, record: &'a ConsumerRecord<'_>) -> Option<&'a [u8]> {
         match self {
             Part::Key => record.key.as_deref(),
             Part::Value => record.value.as_deref(),
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn without_a_registry_the_bytes_come_with_their_schema_id() {
-        let record = Consumed { value: Some(wire::join(42, b"x").into()), ..Consumed::default() };
+        let record = ConsumerRecord { value: Some(wire::join(42, b"x").into()), ..ConsumerRecord::default() };
         let render = |method| Decoder { methods: [method; 2], codec: None }.render(&record, Extent::PREVIEW);
 
         assert!(render(Method::Auto)["record"]["value"]["undecoded"].as_str().unwrap().contains("schema 42"));

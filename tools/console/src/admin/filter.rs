@@ -3,7 +3,7 @@
 use super::decoding::{Decoder, Part};
 use crate::http::Request;
 use client::failure::Failure;
-use client::record::Consumed;
+use client::record::ConsumerRecord;
 use memchr::memmem::Finder;
 use serde_json::value::RawValue;
 use std::cmp::Ordering;
@@ -71,7 +71,7 @@ impl Filter {
     }
 
     /// Decodes only what a condition needs, and only after the cheaper conditions have held.
-    pub(super) fn matches(&self, record: &Consumed<'_>, decoder: &mut Decoder) -> bool {
+    pub(super) fn matches(&self, record: &ConsumerRecord<'_>, decoder: &mut Decoder) -> bool {
         let has_header = self.header.as_ref().is_none_or(|(name, part)| {
             let mut named = record.headers.iter().filter(|(own, _)| own == name);
             named.any(|(_, value)| self.contains(value.as_deref().unwrap_or_default(), part))

@@ -13,7 +13,7 @@ use crate::Console;
 use crate::http::{Request, Response};
 use client::exit::Exit;
 use client::failure::Failure;
-use client::{At, Client, Cluster, FetchFrom, FetchLimits, Isolation, Topics};
+use client::{Client, Cluster, FetchFrom, FetchLimits, Isolation, OffsetSpec, Topics};
 use protocol::btree::CollectBTree;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
@@ -144,11 +144,11 @@ impl Scan {
     ) -> Result<(), Failure> {
         let (partitions, offline): (Vec<i32>, Vec<i32>) =
             partitions.iter().partition(|it| self.cluster.leader(&self.topic, **it).is_ok());
-        let ends = self.offsets(&partitions, At::Latest, Isolation::ReadCommitted)?;
-        let written = self.offsets(&partitions, At::Latest, Isolation::ReadUncommitted)?;
+        let ends = self.offsets(&partitions, OffsetSpec::Latest, Isolation::ReadCommitted)?;
+        let written = self.offsets(&partitions, OffsetSpec::Latest, Isolation::ReadUncommitted)?;
         // The last stable offset is read again. Otherwise records that were appended between the two requests would
         // seem to be behind an open transaction.
-        let stable = self.offsets(&partitions, At::Latest, Isolation::ReadCommitted)?;
+        let stable = self.offsets(&partitions, OffsetSpec::Latest, Isolation::ReadCommitted)?;
         let unstable: i64 =
             written.values().zip(stable.values()).map(|(written, stable)| (written - stable).max(0)).sum();
         let mut note = |text: String| writeln!(out, "{}", json!({ "note": text }));
@@ -162,7 +162,7 @@ impl Scan {
         if start == Start::Live {
             return self.follow(ends, is_all, out);
         }
-        let first = if let Start::Time(ms) = start { At::Time(ms) } else { At::Earliest };
+        let first = if let Start::Time(ms) = start { OffsetSpec::Time(ms) } else { OffsetSpec::Earliest };
         let mut starts = self.offsets(&partitions, first, Isolation::ReadCommitted)?;
         let ranges = Vec::from_iter(ends.into_iter().map(|(partition, end)| {
             let from = starts.remove(&partition).filter(|from| *from >= 0).unwrap_or(end);
@@ -199,7 +199,12 @@ impl Scan {
         Ok(())
     }
 
-    fn offsets(&mut self, partitions: &[i32], at: At, isolation: Isolation) -> Result<BTreeMap<i32, i64>, Failure> {
+    fn offsets(
+        &mut self,
+        partitions: &[i32],
+        at: OffsetSpec,
+        isolation: Isolation,
+    ) -> Result<BTreeMap<i32, i64>, Failure> {
         let wanted = Vec::from_iter(partitions.iter().map(|partition| (&*self.topic, *partition, at)));
         let found = self.client.list_offsets(&self.cluster, &wanted, isolation)?;
         let mut offsets = BTreeMap::new();

@@ -5,7 +5,7 @@
 use super::records::{self, PartitionOffset};
 use super::{Caller, subjects};
 use client::failure::Failure;
-use client::record::Typed;
+use client::record::ProducerRecord;
 use client::text::counted;
 use client::time::now_ms;
 use client::{Client, Cluster, ProduceTo, Produced, Topics, produce_request};
@@ -38,7 +38,7 @@ pub(super) fn produce(
         (Cow::Borrowed(pair[0].as_str().unwrap_or_default()), pair[1].as_str().map(|it| Cow::Borrowed(it.as_bytes())))
     });
     let (key, value) = (encode(registry, body, "key")?, encode(registry, body, "value")?);
-    let record = Typed { key, value, headers: headers.collect() };
+    let record = ProducerRecord { key, value, headers: headers.collect() };
     let (partition, offset) = send(&mut client, &cluster, topic, partition, &record)?;
     Ok(json!({ "partition": partition, "offset": offset }))
 }
@@ -112,7 +112,7 @@ impl Redrive {
         let is_copy = original.is_none();
         let record = match original {
             Some(original) => original,
-            None if has_copy => Typed { headers: Vec::new(), ..letter },
+            None if has_copy => ProducerRecord { headers: Vec::new(), ..letter },
             None => {
                 return Err(
                     record_not_found(&source.0, source.1).hint("its dead letter has no copy of the key and value")
@@ -128,7 +128,7 @@ impl Redrive {
     }
 }
 
-fn source_of(letter: &Typed<'_>) -> Option<(String, PartitionOffset)> {
+fn source_of(letter: &ProducerRecord<'_>) -> Option<(String, PartitionOffset)> {
     let header = |suffix: &str| {
         let (_, value) = letter.headers.iter().rfind(|(name, _)| name.strip_prefix("__dlq.errors.") == Some(suffix))?;
         str::from_utf8(value.as_deref()?).ok()
@@ -138,7 +138,7 @@ fn source_of(letter: &Typed<'_>) -> Option<(String, PartitionOffset)> {
 }
 
 /// Reading has replaced the invalid UTF-8 in a header's name, so a copy would differ.
-fn check_header_names(record: &Typed<'_>) -> Result<(), Failure> {
+fn check_header_names(record: &ProducerRecord<'_>) -> Result<(), Failure> {
     if record.headers.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
         return Err(Failure::failed("the record cannot be copied exactly: a header's name is not valid UTF-8"));
     }
@@ -172,7 +172,7 @@ fn send(
     cluster: &Cluster,
     topic: &str,
     partition: Option<i32>,
-    record: &Typed<'_>,
+    record: &ProducerRecord<'_>,
 ) -> Result<PartitionOffset, Failure> {
     let count = cluster.require(topic)?.partitions.len().max(1) as u32;
     let partition = partition.unwrap_or_else(|| match record.key.as_deref() {

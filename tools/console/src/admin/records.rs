@@ -6,7 +6,7 @@ use crate::Console;
 use crate::http::{Request, Response};
 use client::exit::Exit;
 use client::failure::Failure;
-use client::record::{Consumed, Typed};
+use client::record::{ConsumerRecord, ProducerRecord};
 use client::{Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, Topics};
 use protocol::ErrorCode;
 use serde_json::json;
@@ -45,7 +45,7 @@ pub(super) fn read(
     cluster: &Cluster,
     topic: &str,
     location: PartitionOffset,
-) -> Result<Option<Typed<'static>>, Failure> {
+) -> Result<Option<ProducerRecord<'static>>, Failure> {
     fn owned(bytes: Option<&[u8]>) -> Option<Cow<'static, [u8]>> {
         bytes.map(|it| Cow::Owned(it.to_vec()))
     }
@@ -54,7 +54,7 @@ pub(super) fn read(
         let headers =
             record.headers.iter().map(|(name, value)| (Cow::Owned(name.to_string()), owned(value.as_deref())));
         let (key, value) = (owned(record.key.as_deref()), owned(record.value.as_deref()));
-        found = Some(Typed { key, value, headers: headers.collect() });
+        found = Some(ProducerRecord { key, value, headers: headers.collect() });
         Ok(())
     })?;
     Ok(found)
@@ -87,7 +87,7 @@ fn for_each_record(
     cluster: &Cluster,
     topic: &str,
     mut locations: &[PartitionOffset],
-    mut take: impl FnMut(&Consumed<'_>) -> Result<(), Failure>,
+    mut take: impl FnMut(&ConsumerRecord<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let limits =
         FetchLimits { partition_max_bytes: 64 << 10, isolation: Isolation::ReadCommitted, ..Default::default() };

@@ -27,7 +27,7 @@ const FIRST_VIEW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The parameters of the consumer lag evaluation.
 #[derive(Clone, Copy, Debug)]
-pub struct Judging {
+pub struct LagRules {
     /// The number of commits in a partition's evaluation window.
     pub intervals: usize,
     /// Commits that are closer together than this count as one.
@@ -76,7 +76,7 @@ pub(crate) struct Watch {
     /// `None` for the node's own cluster.
     pub(crate) client: Option<ClientSettings>,
     node: Arc<dyn Node>,
-    judging: Judging,
+    judging: LagRules,
     webhook: Option<String>,
     started: Once,
     shared: Mutex<Shared>,

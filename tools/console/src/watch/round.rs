@@ -4,15 +4,15 @@
 use super::ends::EndOffsetHistory;
 use super::shares::{self, Samples};
 use super::time_lag::TimeLags;
-use super::{Group, Judging, Row, View};
+use super::{Group, LagRules, Row, View};
 use crate::now_ms;
 use client::admin::groups::any;
 use client::admin::groups::read::Member;
 use client::failure::Failure;
 use client::lag::history::{Commits, Entry};
-use client::lag::rules::{Status, Tolerance, judge};
+use client::lag::rules::{Status, Tolerance, evaluate};
 use client::lag::{Commit, Partition, Window};
-use client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, Settings, Topics};
+use client::{Client, Cluster, Error, FetchFrom, FetchLimits, Isolation, OffsetSpec, Settings, Topics};
 use protocol::btree::CollectBTree;
 use protocol::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, HashMap};
@@ -35,7 +35,7 @@ pub(super) type Logs = HashMap<String, (Uuid, Vec<(i64, EndOffsetHistory)>)>;
 
 /// The state that is kept between rounds.
 pub(super) struct Watcher {
-    judging: Judging,
+    judging: LagRules,
     client: Option<Client>,
     /// By partition of `__consumer_offsets`.
     commits: HashMap<i32, Commits>,
@@ -61,7 +61,7 @@ impl Members {
 }
 
 impl Watcher {
-    pub(super) fn new(judging: Judging) -> Watcher {
+    pub(super) fn new(judging: LagRules) -> Watcher {
         let (commits, windows, shares, logs, time_lags) = Default::default();
         Watcher { judging, client: None, commits, offsets_read_ms: None, windows, shares, logs, time_lags }
     }
@@ -128,7 +128,7 @@ impl Watcher {
                     let read = if row.error.as_ref().and_then(Error::code) == Some(ErrorCode::OffsetOutOfRange) {
                         let found = client.list_offsets(
                             cluster,
-                            &[(OFFSETS_TOPIC, partition, At::Earliest)],
+                            &[(OFFSETS_TOPIC, partition, OffsetSpec::Earliest)],
                             Isolation::default(),
                         );
                         let start =
@@ -149,7 +149,7 @@ impl Watcher {
     }
 
     fn apply_entry(&mut self, entry: Entry) {
-        let Judging { intervals, min_distance_ms, .. } = self.judging;
+        let LagRules { intervals, min_distance_ms, .. } = self.judging;
         match entry {
             Entry::Commit { group, topic, partition, offset, timestamp_ms } => {
                 let window = self.windows.entry(group).or_default().entry((topic.into(), partition));
@@ -170,7 +170,7 @@ impl Watcher {
             let (_, logs) = self.logs.entry(topic.name.clone()).or_insert_with(|| (topic.id, Vec::new()));
             logs.resize(topic.partitions.len(), Default::default());
         }
-        for at in [At::Earliest, At::Latest] {
+        for at in [OffsetSpec::Earliest, OffsetSpec::Latest] {
             let led = cluster.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
             let wanted = Vec::from_iter(
                 led.filter(|(_, it)| it.leader.is_some()).map(|(topic, it)| (&*topic.name, it.index, at)),
@@ -184,7 +184,7 @@ impl Watcher {
                         .get_mut(&row.topic)
                         .and_then(|(_, logs)| logs.get_mut(usize::try_from(row.partition).ok()?));
                     match (log, row.result) {
-                        (Some((start, _)), Ok((offset, _))) if at == At::Earliest => *start = offset.max(0),
+                        (Some((start, _)), Ok((offset, _))) if at == OffsetSpec::Earliest => *start = offset.max(0),
                         (Some((_, ends)), Ok((offset, _))) => ends.record(now_ms, offset.max(0)),
                         _ => {}
                     }
@@ -247,7 +247,7 @@ impl Watcher {
                 let reported = share.and_then(|it| it.lags.get(topic_partition).copied());
                 let lag = reported.unwrap_or((end - last.offset).max(0).unsigned_abs());
                 let broker_offsets = ends.at(window_start_ms).into_iter().collect();
-                let verdict = judge(
+                let verdict = evaluate(
                     &Partition { window: Window::clone(window), broker_offsets, current_lag: lag },
                     now_ms,
                     tolerance,

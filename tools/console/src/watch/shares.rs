@@ -71,7 +71,7 @@ mod tests {
     use super::*;
     use client::admin::groups::share::StartOffset;
     use client::lag::Partition;
-    use client::lag::rules::{Status, Tolerance, judge};
+    use client::lag::rules::{Status, Tolerance, evaluate};
 
     #[test]
     fn a_backlog_that_does_not_shrink_is_stalled_or_stopped() {
@@ -91,7 +91,7 @@ mod tests {
                 broker_offsets: vec![1000],
                 current_lag: samples.lags[&topic_partition],
             };
-            assert_eq!(judge(&partition, 100_000, Tolerance::default()).status, expect);
+            assert_eq!(evaluate(&partition, 100_000, Tolerance::default()).status, expect);
         }
     }
 }

@@ -72,5 +72,5 @@ fn an_in_process_gateway_serves_only_its_own_clients() {
 }
 
 fn in_process(upstream: &str, is_own: fn(std::net::SocketAddr) -> bool) -> Result<gateway::Gateway, StartError> {
-    gateway::Gateway::start_own(gateway::Settings::new(gateway::parse_list(upstream)?), is_own)
+    gateway::Gateway::start_in_process(gateway::Settings::new(gateway::parse_list(upstream)?), is_own)
 }

@@ -4,8 +4,8 @@
 //!
 //! The log directories belong to Ringlog until the last [step](super::steps), and each step is idempotent.
 
-use super::steps::{self, Done, Job, PreparedLog};
-use super::{Trouble, print_line};
+use super::steps::{self, Job, PreparedLog, Report};
+use super::{HandBackError, print_line};
 use broker::PartitionKey;
 use broker::metadata::MetadataImage;
 use broker::metadata::features::RINGLOG_VERSION;
@@ -33,7 +33,7 @@ pub(super) async fn hand_back(
     has_file: bool,
     dry_run: bool,
     shown: &str,
-) -> Result<Option<Done>, Trouble> {
+) -> Result<Option<Report>, HandBackError> {
     let home = &job.folders[0].path;
     if !member::is_member(home) || *home != job.metadata.path {
         return Err(steps::misplaced_metadata(job));
@@ -55,39 +55,39 @@ pub(super) async fn hand_back(
     ));
     let image = close_metadata(io, job)
         .await
-        .map_err(|why| Trouble::InTheWay(format!("{}: {why}", home.join(FOLDER).display())))?;
+        .map_err(|why| HandBackError::InTheWay(format!("{}: {why}", home.join(FOLDER).display())))?;
     steps::refuse_missing(image.as_ref(), &dirs, |replicas| replicas == [job.settings.node_id])?;
     if let Some(copy) = image.iter().flat_map(MetadataImage::topics).find(|topic| topic.settings.is_mirrored) {
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "{} is a mirror topic, which Kafka would let producers write to. Start Ringlog, and run `ringlog mirror cutover` first",
             copy.name
         )));
     }
     let logs = steps::prepare_all(io, job, found.into_iter().filter(|log| log.uid.is_some()).collect()).await?;
     if let Some(image) = image.as_ref().filter(|_| has_file) {
-        metadata_log::share::complete_for_kafka(io, home, image).await.map_err(Trouble::unusable)?;
+        metadata_log::share::complete_for_kafka(io, home, image).await.map_err(HandBackError::unusable)?;
     }
     // Each checkpointed high watermark is clamped between the log start offset and the log end offset.
-    let high_watermarks = checkpoints::high_watermarks(io, home).await.map_err(Trouble::unusable)?;
+    let high_watermarks = checkpoints::high_watermarks(io, home).await.map_err(HandBackError::unusable)?;
     let committed = |log: &PreparedLog| {
         let offset = high_watermarks.get(&PartitionKey { topic: Uuid(log.found.uid?), index: log.found.partition });
         Some(offset.unwrap_or(0).min(log.end?).max(log.start))
     };
     for folder in &job.folders {
-        steps::write_offsets(io, &folder.path, &logs, &committed).await.map_err(Trouble::unusable)?;
+        steps::write_offsets(io, &folder.path, &logs, &committed).await.map_err(HandBackError::unusable)?;
     }
     let ids: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
-    let predecessors = member::predecessors(io, home).await.map_err(Trouble::unusable)?;
+    let predecessors = member::predecessors(io, home).await.map_err(HandBackError::unusable)?;
     let epoch = image.and_then(|image| predecessors.vouches_for(&image, &ids));
     steps::release_dirs(io, job, &partition_dirs, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;
-    Ok(Some(Done::default()))
+    Ok(Some(Report::default()))
 }
 
 /// Kafka cannot join a cluster that has finalized `ringlog.version`. An unreadable log is left to [`close_metadata`].
-async fn check_features(io: &Io, home: &Path) -> Result<(), Trouble> {
+async fn check_features(io: &Io, home: &Path) -> Result<(), HandBackError> {
     let image = Inspected::read(io, home).await.ok().and_then(|log| log.image(MetadataImage::default()));
     if image.is_some_and(|image| image.features().contains_key(RINGLOG_VERSION)) {
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "the cluster has finalized {RINGLOG_VERSION}, so Kafka cannot join it. Start this node, disable the feature, and hand \
              back again:\nringlog kafka-features --bootstrap-server HOST:PORT disable --feature {RINGLOG_VERSION}"
         )));

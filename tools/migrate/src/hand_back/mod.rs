@@ -10,6 +10,9 @@ pub mod steps;
 pub mod target;
 mod tiered;
 
+#[doc(hidden)]
+pub use crate::compat::in_hand_back::*;
+
 use broker::BrokerSettings;
 use broker::config::Values;
 use broker::metadata::quorum::QuorumState;
@@ -28,7 +31,7 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use steps::{Done, Folder, Job, Known};
+use steps::{Job, LogDir, MetadataLogs, Report};
 use target::{Target, Voters};
 
 /// Ringlog's private directory inside a log directory.
@@ -36,16 +39,16 @@ const PRIVATE_DIR: &str = ".ringlog";
 
 /// Why a log directory cannot be handed back.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum HandBackError {
     /// The operator must fix something first.
     InTheWay(String),
     /// A log directory is in use, or cannot be read or written.
     Unusable(String),
 }
 
-impl Trouble {
-    fn unusable(error: impl Display) -> Trouble {
-        Trouble::Unusable(error.to_string())
+impl HandBackError {
+    fn unusable(error: impl Display) -> HandBackError {
+        HandBackError::Unusable(error.to_string())
     }
 }
 
@@ -54,15 +57,15 @@ impl Trouble {
 pub fn hand_back(paths: &[PathBuf], dry_run: bool) -> Outcome {
     let (outcome, reason) = match run(paths, dry_run) {
         Ok(()) => return Outcome::Sound,
-        Err(Trouble::InTheWay(reason)) => (Outcome::Bad, reason),
-        Err(Trouble::Unusable(reason)) => (Outcome::Unreadable, reason),
+        Err(HandBackError::InTheWay(reason)) => (Outcome::Bad, reason),
+        Err(HandBackError::Unusable(reason)) => (Outcome::Unreadable, reason),
     };
     eprintln!("ringlog: {reason}");
     outcome
 }
 
-fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
-    let mut target = Target::of(paths).map_err(Trouble::InTheWay)?;
+fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), HandBackError> {
+    let mut target = Target::of(paths).map_err(HandBackError::InTheWay)?;
     // A cluster member keeps its metadata log in Kafka's `metadata.log.dir`, and treats that as its first log
     // directory.
     if let Some(dir) =
@@ -73,7 +76,7 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     if let Some(Voters::Others(why)) = &target.voters
         && target.dirs.iter().any(|dir| dir.join(released::HOME).is_dir())
     {
-        return Err(Trouble::InTheWay(format!("{}: {why}", paths[0].display())));
+        return Err(HandBackError::InTheWay(format!("{}: {why}", paths[0].display())));
     }
     let start = match paths {
         [file] if file.is_file() => format!("Kafka starts with {}", file.display()),
@@ -81,7 +84,7 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     };
     let shown = target.dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ");
     if let Some(other) = target.dirs.iter().find(|dir| !data_dir::is_data_folder(dir)) {
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "{} is not a log directory: neither meta.properties nor a partition is in it. Name the directories of log.dirs",
             other.display()
         )));
@@ -93,20 +96,20 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
     target.dirs.iter().try_for_each(|dir| check_owner(dir))?;
     let places = Places::open(&target.dirs).map_err(|error| match error {
         LogDirsError::DataDir(DataDirError::InUse { path, holder }) => {
-            Trouble::Unusable(format!("{} is in use by {holder}: stop it first", path.display()))
+            HandBackError::Unusable(format!("{} is in use by {holder}: stop it first", path.display()))
         }
-        error => Trouble::unusable(error),
+        error => HandBackError::unusable(error),
     })?;
     let dirs: Vec<PathBuf> = places.usable().iter().map(|dir| dir.path.clone()).collect();
     if dirs.len() < target.dirs.len() {
-        return Err(Trouble::Unusable("not all directories can be used, and Kafka needs all of them".to_owned()));
+        return Err(HandBackError::Unusable("not all directories can be used, and Kafka needs all of them".to_owned()));
     }
     let is_member = dirs.iter().any(|dir| is_member(dir));
     let job = if is_member || dirs.iter().any(|dir| dir.join(released::HOME).is_dir()) {
         Some(job(&target, &dirs, dry_run)?)
     } else if let Some(dir) = dirs.iter().find(|dir| dir.join(PRIVATE_DIR).join(INCARNATIONS).exists()) {
         let path = dir.join(MEMBER);
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "{} is missing. Start the node in its cluster, stop it, and hand back again",
             path.display()
         )));
@@ -122,7 +125,7 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
         })
     });
     drop(places);
-    match outcome.map_err(Trouble::unusable)?? {
+    match outcome.map_err(HandBackError::unusable)?? {
         None => print_line("Nothing was changed."),
         Some(done) => {
             print_report(&done);
@@ -133,21 +136,31 @@ fn run(paths: &[PathBuf], dry_run: bool) -> Result<(), Trouble> {
 }
 
 /// Releases log directories that Ringlog opened at a start but never served. Their data is unchanged.
-async fn release_unserved(io: &Io, dirs: &[PathBuf], dry_run: bool, shown: &str) -> Result<Option<Done>, Trouble> {
+async fn release_unserved(
+    io: &Io,
+    dirs: &[PathBuf],
+    dry_run: bool,
+    shown: &str,
+) -> Result<Option<Report>, HandBackError> {
     print_line(&format!("{shown}: Ringlog never served this. Only its own folder, {PRIVATE_DIR}, goes."));
     if dry_run {
         return Ok(None);
     }
     for dir in dirs {
-        engine::log::remove_private_dir(io, dir).await.map_err(Trouble::unusable)?;
+        engine::log::remove_private_dir(io, dir).await.map_err(HandBackError::unusable)?;
     }
-    Ok(Some(Done::default()))
+    Ok(Some(Report::default()))
 }
 
 /// Hands back the log directories of a single-node cluster. Returns `None` after a dry run.
-async fn hand_back_single_node(io: &Io, job: &Job, dry_run: bool, shown: &str) -> Result<Option<Done>, Trouble> {
+async fn hand_back_single_node(
+    io: &Io,
+    job: &Job,
+    dry_run: bool,
+    shown: &str,
+) -> Result<Option<Report>, HandBackError> {
     let dirs = if dry_run { Vec::new() } else { steps::open(io, job).await? };
-    let known = steps::look(io, job).await?;
+    let known = steps::read_metadata(io, job).await?;
     steps::check(io, job, &known).await?;
     if let Some(notice) = known.image.as_ref().and_then(tiered::notice) {
         print_line(&notice);
@@ -157,10 +170,10 @@ async fn hand_back_single_node(io: &Io, job: &Job, dry_run: bool, shown: &str) -
         return Ok(None);
     }
     print_line(&format!("{shown} goes back to Kafka: {}.", summary(&known)));
-    steps::carry_out(io, job, &known, dirs).await.map(Some)
+    steps::convert(io, job, &known, dirs).await.map(Some)
 }
 
-fn summary(known: &Known) -> String {
+fn summary(known: &MetadataLogs) -> String {
     let Some(image) = &known.image else {
         return "no topic was ever served here, so only files of Ringlog's go".to_owned();
     };
@@ -171,7 +184,7 @@ fn summary(known: &Known) -> String {
     format!("{} topics with {} partitions; {metadata}", image.topic_count(), image.partition_count())
 }
 
-fn print_report(done: &Done) {
+fn print_report(done: &Report) {
     if !done.left_out.is_empty() {
         let names = done.left_out.iter().cloned().collect::<Vec<_>>().join(", ");
         print_line(&format!("Left out, because Kafka does not know them: settings of topics named {names}."));
@@ -188,30 +201,30 @@ fn print_line(line: &str) {
 }
 
 /// Requires the directory's owner to run the command. Otherwise Kafka could not write to the files that it creates.
-fn check_owner(dir: &Path) -> Result<(), Trouble> {
-    let owner = |path: &Path| std::fs::metadata(path).map(|metadata| metadata.uid()).map_err(Trouble::unusable);
+fn check_owner(dir: &Path) -> Result<(), HandBackError> {
+    let owner = |path: &Path| std::fs::metadata(path).map(|metadata| metadata.uid()).map_err(HandBackError::unusable);
     let (dir_uid, own_uid) = (owner(dir)?, owner(Path::new("/proc/self"))?);
     if dir_uid == own_uid {
         return Ok(());
     }
     let dir = dir.display();
-    Err(Trouble::InTheWay(format!(
+    Err(HandBackError::InTheWay(format!(
         "{dir} belongs to user {dir_uid}, and Kafka could not write what user {own_uid} creates in it. Run this as its \
          owner: sudo -u '#{dir_uid}' ringlog hand-back …"
     )))
 }
 
 /// Resolves the directory ids, Kafka's metadata log directory and the voters.
-fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble> {
-    let identity = identity::establish(dirs, target.node_id).map_err(Trouble::unusable)?;
-    let folder = |path: &Path| -> Result<Folder, Trouble> {
-        let id = match identity::directory_id(path).map_err(Trouble::unusable)? {
-            None if !dry_run => identity::complete(path, &identity).map_err(Trouble::unusable)?,
+fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, HandBackError> {
+    let identity = identity::establish(dirs, target.node_id).map_err(HandBackError::unusable)?;
+    let folder = |path: &Path| -> Result<LogDir, HandBackError> {
+        let id = match identity::directory_id(path).map_err(HandBackError::unusable)? {
+            None if !dry_run => identity::complete(path, &identity).map_err(HandBackError::unusable)?,
             id => id.unwrap_or_else(|| Uuid::default().to_string()),
         };
         let invalid_id =
-            |_| Trouble::InTheWay(format!("{}: directory.id={id} is not a valid Kafka UUID", path.display()));
-        Ok(Folder { path: path.to_owned(), id: id.parse().map_err(invalid_id)? })
+            |_| HandBackError::InTheWay(format!("{}: directory.id={id} is not a valid Kafka UUID", path.display()));
+        Ok(LogDir { path: path.to_owned(), id: id.parse().map_err(invalid_id)? })
     };
     let folders = dirs.iter().map(|dir| folder(dir)).collect::<Result<Vec<_>, _>>()?;
     let metadata = match &target.metadata_dir {
@@ -229,14 +242,14 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, Trouble>
 
 /// The directory in which Kafka looks for its metadata log: the first of `log.dirs`. Without a `server.properties`, it
 /// is the one that already has the log.
-fn kafka_metadata_dir(target: &Target, folders: &[Folder]) -> Result<Folder, Trouble> {
-    let has_log = |folder: &&Folder| has_kafkas(&folder.path);
+fn kafka_metadata_dir(target: &Target, folders: &[LogDir]) -> Result<LogDir, HandBackError> {
+    let has_log = |folder: &&LogDir| has_kafkas(&folder.path);
     let with_log = folders.iter().find(has_log);
     let first = target.dirs.first().and_then(|dir| std::fs::canonicalize(dir).ok());
     let first = folders.iter().find(|folder| Some(&folder.path) == first.as_ref());
     match (with_log, first) {
         (Some(with_log), Some(first)) if target.voters.is_some() && with_log != first => {
-            Err(Trouble::InTheWay(format!(
+            Err(HandBackError::InTheWay(format!(
                 "Kafka's metadata log is in {}, and Kafka looks for it in the first directory of log.dirs, {}. Add this \
              line to the file, and hand back again:\nmetadata.log.dir={}",
                 with_log.path.display(),
@@ -245,6 +258,6 @@ fn kafka_metadata_dir(target: &Target, folders: &[Folder]) -> Result<Folder, Tro
             )))
         }
         (Some(folder), _) | (None, Some(folder)) => Ok(folder.clone()),
-        (None, None) => Err(Trouble::Unusable("no directory was named".to_owned())),
+        (None, None) => Err(HandBackError::Unusable("no directory was named".to_owned())),
     }
 }

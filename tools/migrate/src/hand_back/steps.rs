@@ -12,7 +12,10 @@
 //!
 //! So after a crash at any point the operator can run the command again, or start Ringlog.
 
-use super::Trouble;
+#[doc(hidden)]
+pub use crate::compat::in_steps::*;
+
+use super::HandBackError;
 use broker::controller::plan::listed;
 use broker::hand_back::{HandBack, Lies, bootstrap};
 use broker::metadata::MetadataImage;
@@ -44,7 +47,7 @@ const KAFKA_TOLERATED_SUFFIXES: [&str; 4] = ["-delete", "-future", "-stray", "re
 
 /// One log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Folder {
+pub struct LogDir {
     /// Its path.
     pub path: PathBuf,
     /// Its `directory.id`.
@@ -55,9 +58,9 @@ pub struct Folder {
 #[derive(Clone, Debug)]
 pub struct Job {
     /// All log directories. The first has Ringlog's metadata log.
-    pub folders: Vec<Folder>,
+    pub folders: Vec<LogDir>,
     /// Where Kafka has, or will have, its metadata log.
-    pub metadata: Folder,
+    pub metadata: LogDir,
     /// The voters to use if Kafka has no metadata log yet; `None` without a `server.properties`.
     pub voters: Option<QuorumState>,
     /// The broker's own settings.
@@ -66,7 +69,7 @@ pub struct Job {
 
 /// The contents of Ringlog's and Kafka's metadata logs.
 #[derive(Clone, Debug)]
-pub struct Known {
+pub struct MetadataLogs {
     /// Ringlog's metadata; `None` if this broker never served the log directories.
     pub image: Option<MetadataImage>,
     /// Kafka's metadata as of the takeover.
@@ -79,7 +82,7 @@ pub struct Known {
 
 /// The result of a hand-back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Done {
+pub struct Report {
     /// Topic settings that were dropped because Kafka does not know them.
     pub left_out: BTreeSet<String>,
     /// Partition directories that belong to no topic.
@@ -99,19 +102,19 @@ pub(super) struct PreparedLog {
 
 /// Opens the log directories as a start does: replays the journals and resolves interrupted moves. The result has all
 /// logs except the metadata log.
-pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
+pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, HandBackError> {
     let data = &job.folders[0].path;
     let mut dirs = scan(io, job).await?;
     // Opening the metadata log truncates what a crash left after its last batch.
-    if let Some(ours) = MetadataLog::find(io, data).await.map_err(Trouble::unusable)? {
-        ours.prepare(io, &dirs[0]).await.map_err(Trouble::unusable)?;
+    if let Some(ours) = MetadataLog::find(io, data).await.map_err(HandBackError::unusable)? {
+        ours.prepare(io, &dirs[0]).await.map_err(HandBackError::unusable)?;
         let damaged = |error| {
-            Trouble::InTheWay(format!("{}: {error}. `ringlog verify` says what is damaged", ours.dir().display()))
+            HandBackError::InTheWay(format!("{}: {error}. `ringlog verify` says what is damaged", ours.dir().display()))
         };
         QuorumLog::open(io, data).await.map_err(damaged)?;
-        super::member::remove_stale_files(io, &ours.dir()).await.map_err(Trouble::unusable)?;
+        super::member::remove_stale_files(io, &ours.dir()).await.map_err(HandBackError::unusable)?;
     } else {
-        released::open(io, data, MetadataImage::default()).await.map_err(Trouble::unusable)?;
+        released::open(io, data, MetadataImage::default()).await.map_err(HandBackError::unusable)?;
     }
     for dir in &mut dirs {
         dir.logs.retain(|log| log.name.dir.file_name().is_none_or(|name| name != FOLDER));
@@ -120,22 +123,23 @@ pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
 }
 
 /// Lists the logs, after replaying the journals and resolving interrupted moves between log directories.
-pub(super) async fn scan(io: &Io, job: &Job) -> Result<Vec<DataDir>, Trouble> {
+pub(super) async fn scan(io: &Io, job: &Job) -> Result<Vec<DataDir>, HandBackError> {
     let mut dirs = Vec::new();
     let owner = journal::Owner { home: &job.folders[0].path, node_id: None };
     for folder in &job.folders {
-        dirs.push(journal::scan(io, &folder.path, owner, REPLAY_WINDOW_BYTES).await.map_err(Trouble::unusable)?);
+        dirs.push(journal::scan(io, &folder.path, owner, REPLAY_WINDOW_BYTES).await.map_err(HandBackError::unusable)?);
     }
-    log::settle_moves(io, &mut dirs).await.map_err(Trouble::unusable)?;
+    log::settle_moves(io, &mut dirs).await.map_err(HandBackError::unusable)?;
     Ok(dirs)
 }
 
 /// Reads both metadata logs and changes nothing.
-pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
+pub async fn read_metadata(io: &Io, job: &Job) -> Result<MetadataLogs, HandBackError> {
     let home = &job.folders[0].path;
     let image = metadata_log::read_at_rest(io, home, MetadataImage::new(Arc::clone(&job.settings))).await;
-    let image = image.map_err(|error| Trouble::InTheWay(error.to_string()))?;
-    let mut in_place = MetadataLog::find(io, home).await.map_err(Trouble::unusable)?.filter(|ours| ours.home == *home);
+    let image = image.map_err(|error| HandBackError::InTheWay(error.to_string()))?;
+    let mut in_place =
+        MetadataLog::find(io, home).await.map_err(HandBackError::unusable)?.filter(|ours| ours.home == *home);
     let folder = job.metadata.path.join(FOLDER);
     let in_the_way = in_place.take_if(|ours| ours.dir() != folder);
     if in_the_way.as_ref().is_some_and(|ours| ours.from > 0) {
@@ -146,7 +150,7 @@ pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
         Ok(None) | Err(_) if in_place.as_ref().is_some_and(|ours| ours.from > 0) => Some(Replay::new(image.clone())),
         Ok(kafka) => kafka,
         Err(error) => {
-            return Err(Trouble::InTheWay(format!(
+            return Err(HandBackError::InTheWay(format!(
                 "{}: {error}. Kafka's own metadata cannot be read, and everything in it other than topics would be \
                  lost. Move the directory away to go back without it",
                 folder.display()
@@ -155,11 +159,11 @@ pub async fn look(io: &Io, job: &Job) -> Result<Known, Trouble> {
     };
     // A log that was only formatted has no metadata.
     let kafka = kafka.filter(|log| log.next_offset() > 0);
-    Ok(Known { image: Some(image).filter(|image| image.version() > 0), kafka, in_place, in_the_way })
+    Ok(MetadataLogs { image: Some(image).filter(|image| image.version() > 0), kafka, in_place, in_the_way })
 }
 
-pub(super) fn misplaced_metadata(job: &Job) -> Trouble {
-    Trouble::InTheWay(format!(
+pub(super) fn misplaced_metadata(job: &Job) -> HandBackError {
+    HandBackError::InTheWay(format!(
         "the metadata log is in {0}, and Kafka would look for it in {1}. Set this in the file, and hand back again:\nmetadata.log.dir={0}",
         job.folders[0].path.display(),
         job.metadata.path.display()
@@ -167,10 +171,10 @@ pub(super) fn misplaced_metadata(job: &Job) -> Trouble {
 }
 
 /// Fails if Kafka would not start or would lose data. It changes nothing.
-pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
+pub async fn check(io: &Io, job: &Job, known: &MetadataLogs) -> Result<(), HandBackError> {
     let pending = job.folders[0].path.join(TAKEOVER_MARKER);
     if log::read_whole(io, &pending, u64::MAX).await.is_ok() {
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "a start of Ringlog has not taken over all topics yet ({}). Start it once more and stop it, then hand back",
             pending.display()
         )));
@@ -181,7 +185,7 @@ pub async fn check(io: &Io, job: &Job, known: &Known) -> Result<(), Trouble> {
 
 /// Refuses directories that Kafka does not accept beside partitions, and partitions whose oldest records it cannot
 /// read.
-pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
+pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), HandBackError> {
     for folder in &job.folders {
         let done = io.call(Op::List { path: folder.path.clone(), entries: Vec::new() }).await;
         let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
@@ -190,7 +194,7 @@ pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
                 && !KAFKA_TOLERATED_SUFFIXES.iter().any(|end| entry.name.ends_with(end))
             {
                 let path = folder.path.join(&entry.name);
-                return Err(Trouble::InTheWay(format!(
+                return Err(HandBackError::InTheWay(format!(
                     "Kafka does not start while there is a directory in log.dirs that is not a partition. Move {} away, and hand back again",
                     path.display()
                 )));
@@ -203,13 +207,13 @@ pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), Trouble> {
     Ok(())
 }
 
-fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
+fn check_metadata(job: &Job, known: &MetadataLogs) -> Result<(), HandBackError> {
     // Ringlog never served these directories, so only its files are removed and Kafka finds its metadata unchanged.
     let Some(image) = &known.image else { return Ok(()) };
     let Some(kafka) = &known.kafka else {
         return match job.voters {
             Some(_) => Ok(()),
-            None => Err(Trouble::InTheWay(
+            None => Err(HandBackError::InTheWay(
                 "Kafka has no metadata log yet, and its controller address must come from its server.properties. \
                  Name that instead of the directory: ringlog hand-back server.properties"
                     .to_owned(),
@@ -228,7 +232,7 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
         || !(kafka.image().members().controllers.keys().any(is_other)
             || kafka.image().quorum().electorate().iter().any(is_other));
     if !is_sole_voter || voters.iter().any(|voter| *voter != (node, job.metadata.id)) {
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "Kafka's metadata log in {} has other voters than this node, so it does not decide alone which topics \
              there are: topics created here since would be treated as stray. Move that directory away, and hand back with a \
              file that names this node alone",
@@ -237,7 +241,7 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
     }
     let foreign_partitions = foreign_partitions(image, kafka, node);
     if !foreign_partitions.is_empty() {
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "Kafka's metadata in {} has partitions that exist on other brokers only, and Kafka would lose them: {}. \
              To go back without them, move that directory away, and hand back with a file that names this node \
              alone; or copy what was created here into the cluster, with MirrorMaker for example",
@@ -246,7 +250,7 @@ fn check_metadata(job: &Job, known: &Known) -> Result<(), Trouble> {
         )));
     }
     if !kafka.is_understood() {
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "Kafka's metadata in {} was written by a newer Kafka than this Ringlog knows: parts of it would \
              be lost. A newer Ringlog can hand the directory back",
             job.metadata.path.display()
@@ -270,8 +274,8 @@ fn foreign_partitions(image: &MetadataImage, kafka: &Replay, node: i32) -> Vec<S
 }
 
 /// Converts the log directories for Kafka. `dirs` is the result of [`open`].
-pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) -> Result<Done, Trouble> {
-    let mut done = Done::default();
+pub async fn convert(io: &Io, job: &Job, known: &MetadataLogs, dirs: Vec<DataDir>) -> Result<Report, HandBackError> {
+    let mut done = Report::default();
     let mut broker_epoch = -1;
     refuse_missing(known.image.as_ref(), &dirs, |_| true)?;
     let found: Vec<FoundLog> = dirs.into_iter().flat_map(|dir| dir.logs).collect();
@@ -285,15 +289,15 @@ pub async fn carry_out(io: &Io, job: &Job, known: &Known, dirs: Vec<DataDir>) ->
         done.strays = strays.iter().map(|log| log.name.dir.display().to_string()).collect();
         let logs = prepare_all(io, job, served).await?;
         for folder in &job.folders {
-            write_offsets(io, &folder.path, &logs, &|log| log.end).await.map_err(Trouble::unusable)?;
+            write_offsets(io, &folder.path, &logs, &|log| log.end).await.map_err(HandBackError::unusable)?;
         }
-        let checkpoint = write_metadata(io, job, known, image, &logs).await.map_err(Trouble::unusable)?;
+        let checkpoint = write_metadata(io, job, known, image, &logs).await.map_err(HandBackError::unusable)?;
         (done.left_out, broker_epoch) = checkpoint;
         partition_dirs.push(job.metadata.path.join(FOLDER));
     }
     release_dirs(io, job, &partition_dirs, known.image.as_ref().map(|_| broker_epoch)).await?;
     if let Some(ours) = &known.in_the_way {
-        log::remove_at_once(io, &ours.home, FOLDER).await.map_err(Trouble::unusable)?;
+        log::remove_at_once(io, &ours.home, FOLDER).await.map_err(HandBackError::unusable)?;
     }
     Ok(done)
 }
@@ -305,17 +309,19 @@ pub(super) async fn release_dirs(
     job: &Job,
     partition_dirs: &[PathBuf],
     broker_epoch: Option<i64>,
-) -> Result<(), Trouble> {
+) -> Result<(), HandBackError> {
     let removed =
         join_bounded(CONCURRENCY, partition_dirs.iter().map(|folder| log::remove_our_files(io, folder))).await;
-    removed.into_iter().collect::<Result<Vec<_>, _>>().map_err(Trouble::unusable)?;
+    removed.into_iter().collect::<Result<Vec<_>, _>>().map_err(HandBackError::unusable)?;
     // The directory with the metadata log goes last, so that a retry after a crash still finds the others.
     for folder in job.folders.iter().rev() {
         if let Some(broker_epoch) = broker_epoch {
             let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
-            log::replace(io, &folder.path.join(KAFKA_WAS_HERE), text.into_bytes()).await.map_err(Trouble::unusable)?;
+            log::replace(io, &folder.path.join(KAFKA_WAS_HERE), text.into_bytes())
+                .await
+                .map_err(HandBackError::unusable)?;
         }
-        log::remove_private_dir(io, &folder.path).await.map_err(Trouble::unusable)?;
+        log::remove_private_dir(io, &folder.path).await.map_err(HandBackError::unusable)?;
     }
     Ok(())
 }
@@ -326,7 +332,7 @@ pub(super) fn refuse_missing(
     image: Option<&MetadataImage>,
     dirs: &[DataDir],
     is_only_copy: impl Fn(&[i32]) -> bool,
-) -> Result<(), Trouble> {
+) -> Result<(), HandBackError> {
     let Some(image) = image else { return Ok(()) };
     let is_found = |uid, partition| {
         dirs.iter().flat_map(|dir| &dir.logs).any(|log| (log.uid, log.partition) == (Some(uid), partition))
@@ -336,7 +342,7 @@ pub(super) fn refuse_missing(
             .topic_by_id(Uuid(lost.uid))
             .filter(|topic| topic.partition(lost.partition).is_some_and(|it| is_only_copy(&it.replicas)));
         if let Some(topic) = topic.filter(|_| !is_found(lost.uid, lost.partition)) {
-            return Err(Trouble::InTheWay(format!(
+            return Err(HandBackError::InTheWay(format!(
                 "the directory of {}-{} is missing in {}, and it had records. Start Ringlog: it reports how to recover",
                 topic.name,
                 lost.partition,
@@ -349,7 +355,7 @@ pub(super) fn refuse_missing(
 
 /// Recovers every log and writes Kafka's files for it. A corrupt log aborts the hand-back while Ringlog still owns the
 /// directories.
-pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Result<Vec<PreparedLog>, Trouble> {
+pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Result<Vec<PreparedLog>, HandBackError> {
     // Logs move between log directories, so a single unvalidated directory makes all logs suspect.
     let mut is_validated = true;
     for folder in &job.folders {
@@ -361,11 +367,11 @@ pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Res
     Ok(logs)
 }
 
-async fn prepare(io: &Io, found: FoundLog, is_validated: bool) -> Result<PreparedLog, Trouble> {
-    let mut log = log::recover(io, found.name.clone(), found.hints).await.map_err(Trouble::unusable)?;
-    if !is_validated && !log.read_only && log.repack_for_kafka(io).await.map_err(Trouble::unusable)? {
+async fn prepare(io: &Io, found: FoundLog, is_validated: bool) -> Result<PreparedLog, HandBackError> {
+    let mut log = log::recover(io, found.name.clone(), found.hints).await.map_err(HandBackError::unusable)?;
+    if !is_validated && !log.read_only && log.repack_for_kafka(io).await.map_err(HandBackError::unusable)? {
         let hints = RecoverHints { clean: false, header_proof: None, ..found.hints };
-        log = log::recover(io, found.name.clone(), hints).await.map_err(Trouble::unusable)?;
+        log = log::recover(io, found.name.clone(), hints).await.map_err(HandBackError::unusable)?;
     }
     if log.read_only && !log.is_of_old_format {
         let damage = log
@@ -373,7 +379,7 @@ async fn prepare(io: &Io, found: FoundLog, is_validated: bool) -> Result<Prepare
             .first()
             .map(|(file, damage)| format!("{}: byte {}: {}", file.display(), damage.position, damage.reason));
         let other = || log.report.last().map(|repair| format!("{}: {}", repair.file.display(), repair.reason));
-        return Err(Trouble::InTheWay(format!(
+        return Err(HandBackError::InTheWay(format!(
             "{}. Kafka would not see this, and serve what is there or truncate the log. `ringlog verify` reports how \
              to recover; or delete the topic here first",
             damage.or_else(other).unwrap_or_else(|| found.name.dir.display().to_string())
@@ -393,7 +399,7 @@ async fn has_only_validated_batches(io: &Io, data: &Path) -> bool {
 }
 
 /// Writes Kafka's files for a log. Open transactions stay open: Kafka's coordinator resumes where Ringlog's stopped.
-async fn write_for_kafka(io: &Io, log: &mut RecoveredLog) -> Result<(), Trouble> {
+async fn write_for_kafka(io: &Io, log: &mut RecoveredLog) -> Result<(), HandBackError> {
     let (topic_id, snapshot, batches) =
         (Uuid(log.uid), log.snapshot.take(), std::mem::take(&mut log.batches_after_snapshot));
     let recovered = broker::RecoveredLog {
@@ -405,10 +411,10 @@ async fn write_for_kafka(io: &Io, log: &mut RecoveredLog) -> Result<(), Trouble>
         batches,
     };
     let producers = recover_producers(&recovered, log.first_dirty(), io.wall().0)
-        .map_err(|error| Trouble::InTheWay(format!("{}: {error}", log.name.dir.display())))?;
+        .map_err(|error| HandBackError::InTheWay(format!("{}: {error}", log.name.dir.display())))?;
     log.write_for_kafka(io, kafka_snapshot::encode(&producers), &kafka_snapshot::aborted(&producers))
         .await
-        .map_err(Trouble::unusable)
+        .map_err(HandBackError::unusable)
 }
 
 /// Writes Kafka's four offset checkpoint files in the log directory `data`. `committed` gives a log's high watermark.
@@ -440,7 +446,7 @@ pub(super) async fn write_offsets(
 async fn write_metadata(
     io: &Io,
     job: &Job,
-    known: &Known,
+    known: &MetadataLogs,
     image: &MetadataImage,
     logs: &[PreparedLog],
 ) -> std::io::Result<(BTreeSet<String>, i64)> {

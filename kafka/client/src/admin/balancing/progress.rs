@@ -1,7 +1,7 @@
 //! The reassignments in progress, and how many bytes each has left.
 
 use crate::admin::reassignments;
-use crate::admin::topics::read::Moving;
+use crate::admin::topics::read::OngoingReassignment;
 use crate::{Client, Error, TopicPartition, grouped};
 use balancer::Move;
 use protocol::btree::CollectBTree;
@@ -27,7 +27,7 @@ pub fn reassignments(client: &mut Client) -> Result<Vec<Reassignment>, Error> {
     let ongoing = reassignments::list(client)?;
     let sizes = sizes(client, &ongoing)?;
 
-    let reassignment = |(at, moving): &(TopicPartition, Moving)| {
+    let reassignment = |(at, moving): &(TopicPartition, OngoingReassignment)| {
         let size_on = |id: &i32| sizes.get(&(at.topic.clone(), at.partition, *id)).copied().unwrap_or(0);
         let size_bytes = moving.replicas.iter().map(size_on).max().unwrap_or(0);
         let from = moving.replicas.iter().copied().filter(|id| !moving.adding.contains(id)).collect();
@@ -41,7 +41,10 @@ pub fn reassignments(client: &mut Client) -> Result<Vec<Reassignment>, Error> {
 }
 
 /// The replica sizes, by topic, partition and broker.
-fn sizes(client: &mut Client, ongoing: &[(TopicPartition, Moving)]) -> Result<HashMap<(String, i32, i32), u64>, Error> {
+fn sizes(
+    client: &mut Client,
+    ongoing: &[(TopicPartition, OngoingReassignment)],
+) -> Result<HashMap<(String, i32, i32), u64>, Error> {
     let wanted = grouped(ongoing.iter().map(|(at, _)| (at.topic.as_str(), at.partition))).into_iter();
     let wanted = wanted.map(|(topic, partitions)| DescribableLogDirTopic { topic: topic.into(), partitions });
     let request = DescribeLogDirsRequest { topics: Some(wanted.collect()) };

@@ -6,7 +6,7 @@ pub mod resource;
 use crate::Client;
 use crate::failure::{Failure, Outcome};
 use protocol::ErrorCode;
-use resource::{Change, Kind, Resource, Strange};
+use resource::{Change, Kind, Resource, UnknownConfig};
 
 /// Fails for a topic or broker that does not exist, with the most similar name as a hint.
 pub fn require(client: &mut Client, resource: &Resource) -> Outcome {
@@ -22,7 +22,7 @@ pub fn require(client: &mut Client, resource: &Resource) -> Outcome {
 
 /// Like [`alter`], but rejects unknown broker configs, which a broker would store without effect.
 pub fn alter_known(client: &mut Client, resource: &Resource, changes: &[Change], validate_only: bool) -> Outcome {
-    if let Some(Strange { name, nearest }) = resource.strange(client, changes)?.into_iter().next() {
+    if let Some(UnknownConfig { name, nearest }) = resource.unknown_configs(client, changes)?.into_iter().next() {
         let failure = Failure::not_found(format!("brokers have no setting `{name}` that can change while they run"));
         return Err(failure.did_you_mean(&name, nearest.as_deref()).hint("kafka-configs stores it anyway"));
     }

@@ -1,5 +1,8 @@
 //! Config resources: listing them, and describing and altering their configs.
 
+#[doc(hidden)]
+pub use crate::compat::in_resource::*;
+
 use crate::failure::Failure;
 use crate::java;
 use crate::{Api, Client, Cluster, Error, Topics};
@@ -216,7 +219,7 @@ impl Resource {
     }
 
     /// The names in `changes` that are not broker configs. A broker would store them anyway, for plug-ins.
-    pub fn strange(&self, client: &mut Client, changes: &[Change]) -> Result<Vec<Strange>, Error> {
+    pub fn unknown_configs(&self, client: &mut Client, changes: &[Change]) -> Result<Vec<UnknownConfig>, Error> {
         let set: Vec<&str> =
             changes.iter().filter(|change| matches!(change, Change::Set(..))).map(Change::name).collect();
         if self.kind != Kind::Brokers || set.is_empty() {
@@ -230,7 +233,7 @@ impl Resource {
             |name: &&str| known.contains(name) || UNLISTED.contains(name) || name.starts_with("listener.name.");
         let strange = set.into_iter().filter(|name| !is_known(name));
         let nearest = |name| crate::suggest::nearest(name, known.iter().copied()).map(str::to_owned);
-        Ok(strange.map(|name| Strange { name: name.to_owned(), nearest: nearest(name) }).collect())
+        Ok(strange.map(|name| UnknownConfig { name: name.to_owned(), nearest: nearest(name) }).collect())
     }
 
     fn send<Q: Api>(&self, client: &mut Client, request: &Q) -> Result<crate::Answer<Q>, Error> {
@@ -269,7 +272,7 @@ const UNLISTED: &[&str] = &[
 /// An unknown broker config, with the most similar known name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
-pub struct Strange {
+pub struct UnknownConfig {
     pub name: String,
     pub nearest: Option<String>,
 }
@@ -334,7 +337,7 @@ pub fn list(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
 /// The resources that have configs of their own (KIP-1142).
 fn with_configs(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     // The first version of this API knew client metrics only and had no list of types.
-    let is_first = client.home()?.version_for::<ListConfigResourcesRequest>()? == 0;
+    let is_first = client.bootstrap_connection()?.version_for::<ListConfigResourcesRequest>()? == 0;
     let resource_types = if is_first { Vec::new() } else { vec![kind.code()] };
     let answer = client.any(&ListConfigResourcesRequest { resource_types })?;
     let response = answer.read();
@@ -345,7 +348,7 @@ fn with_configs(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
 
 /// Whether the broker lists resources of any kind, not only client metrics.
 fn lists_all_kinds(client: &mut Client) -> Result<bool, Error> {
-    Ok(client.home()?.version_for::<ListConfigResourcesRequest>().is_ok_and(|version| version >= 1))
+    Ok(client.bootstrap_connection()?.version_for::<ListConfigResourcesRequest>().is_ok_and(|version| version >= 1))
 }
 
 /// The existing groups, in the map order of Java's Admin client, followed by the groups that only have configs.

@@ -1,7 +1,7 @@
 //! Operations on consumer, share and streams groups alike. A share group's start offsets take the place of committed
 //! offsets.
 
-use super::plan::Place;
+use super::plan::PartitionKey;
 use super::read::{self, Committed, Group, Kind, Listed, Member};
 use super::{change, share, streams};
 use crate::{Client, Error};
@@ -94,7 +94,7 @@ pub fn kind(client: &mut Client, id: &str) -> Result<Kind, Error> {
 }
 
 /// The offsets at which a group resumes.
-pub fn offsets(client: &mut Client, kind: Kind, id: &str) -> Result<BTreeMap<Place, Committed>, Error> {
+pub fn offsets(client: &mut Client, kind: Kind, id: &str) -> Result<BTreeMap<PartitionKey, Committed>, Error> {
     if kind != Kind::Share {
         return read::committed(client, id);
     }
@@ -106,6 +106,6 @@ pub fn offsets(client: &mut Client, kind: Kind, id: &str) -> Result<BTreeMap<Pla
 }
 
 /// Sets the offsets at which a group without members resumes.
-pub fn set_offsets(client: &mut Client, kind: Kind, id: &str, offsets: &[(Place, i64)]) -> Result<(), Error> {
+pub fn set_offsets(client: &mut Client, kind: Kind, id: &str, offsets: &[(PartitionKey, i64)]) -> Result<(), Error> {
     if kind == Kind::Share { share::alter_offsets(client, id, offsets) } else { change::commit(client, id, offsets) }
 }

@@ -1,6 +1,6 @@
 //! Changes to groups: committing offsets, deleting offsets and deleting groups.
 
-use super::plan::Place;
+use super::plan::PartitionKey;
 use crate::{Client, CoordinatorKind, Error, grouped};
 use protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::messages::offset_delete::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
@@ -8,7 +8,7 @@ use protocol::messages::{DeleteGroupsRequest, OffsetCommitRequest, OffsetDeleteR
 use std::collections::BTreeMap;
 
 /// Commits offsets for a group without members.
-pub fn commit(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result<(), Error> {
+pub fn commit(client: &mut Client, id: &str, offsets: &[(PartitionKey, i64)]) -> Result<(), Error> {
     commit_with_metadata(client, id, offsets.iter().map(|(place, offset)| (place, *offset, "")))
 }
 
@@ -16,7 +16,7 @@ pub fn commit(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result
 pub fn commit_with_metadata<'a>(
     client: &mut Client,
     id: &str,
-    offsets: impl Iterator<Item = (&'a Place, i64, &'a str)>,
+    offsets: impl Iterator<Item = (&'a PartitionKey, i64, &'a str)>,
 ) -> Result<(), Error> {
     let request = commit_request(id, offsets);
     client.request_coordinator(CoordinatorKind::Group, id, &request, |response| {
@@ -33,7 +33,7 @@ pub fn commit_with_metadata<'a>(
 /// Builds a commit from outside the group. A member adds its member id and generation.
 pub(crate) fn commit_request<'a, 'o: 'a>(
     id: &'a str,
-    offsets: impl Iterator<Item = (&'o Place, i64, &'o str)>,
+    offsets: impl Iterator<Item = (&'o PartitionKey, i64, &'o str)>,
 ) -> OffsetCommitRequest<'a> {
     let rows = offsets.map(|((topic, partition), offset, metadata)| {
         let row = OffsetCommitRequestPartition {
@@ -61,8 +61,8 @@ pub(crate) fn commit_request<'a, 'o: 'a>(
 pub fn delete_offsets(
     client: &mut Client,
     id: &str,
-    places: &[Place],
-) -> Result<BTreeMap<Place, Result<(), Error>>, Error> {
+    places: &[PartitionKey],
+) -> Result<BTreeMap<PartitionKey, Result<(), Error>>, Error> {
     let topics = grouped(
         places.iter().map(|(topic, index)| (topic.as_str(), OffsetDeleteRequestPartition { partition_index: *index })),
     );

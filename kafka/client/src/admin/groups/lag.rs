@@ -1,9 +1,9 @@
 //! A group's committed offsets and consumer lag, by partition.
 
-use super::plan::Place;
+use super::plan::PartitionKey;
 use super::read::{self, Committed, Group, Kind, Member};
 use super::{reset, share};
-use crate::{At, Client, Error, Isolation};
+use crate::{Client, Error, Isolation, OffsetSpec};
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Row {
-    pub place: Place,
+    pub place: PartitionKey,
     pub committed: Option<Committed>,
     pub end: Option<i64>,
     /// Its index in the group's members. None in a share group, whose partitions have no single owner.
@@ -33,9 +33,9 @@ pub fn of_group(client: &mut Client, group: &Group) -> Result<Vec<Row>, Error> {
         return of_share_group(client, &group.id);
     }
     let committed = read::committed(client, &group.id)?;
-    let places: BTreeSet<Place> =
+    let places: BTreeSet<PartitionKey> =
         committed.keys().cloned().chain(group.members.iter().flat_map(|member| member.assigned.clone())).collect_set();
-    let places: Vec<Place> = places.into_iter().collect();
+    let places: Vec<PartitionKey> = places.into_iter().collect();
     let ends = ends(client, &places)?;
     Ok(rows(&group.members, &committed, &ends))
 }
@@ -53,14 +53,18 @@ fn of_share_group(client: &mut Client, id: &str) -> Result<Vec<Row>, Error> {
 }
 
 /// The latest offsets. Omits partitions that were deleted or have no leader.
-pub fn ends(client: &mut Client, places: &[Place]) -> Result<BTreeMap<Place, i64>, Error> {
+pub fn ends(client: &mut Client, places: &[PartitionKey]) -> Result<BTreeMap<PartitionKey, i64>, Error> {
     let cluster = reset::cluster_of(client, places)?;
     let partitions = Vec::from_iter(places.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
-    client.offsets(&cluster, &partitions, At::Latest, Isolation::ReadUncommitted)
+    client.offsets(&cluster, &partitions, OffsetSpec::Latest, Isolation::ReadUncommitted)
 }
 
-fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTreeMap<Place, i64>) -> Vec<Row> {
-    let row = |place: &Place, member| Row {
+fn rows(
+    members: &[Member],
+    committed: &BTreeMap<PartitionKey, Committed>,
+    ends: &BTreeMap<PartitionKey, i64>,
+) -> Vec<Row> {
+    let row = |place: &PartitionKey, member| Row {
         place: place.clone(),
         committed: committed.get(place).cloned(),
         end: ends.get(place).copied(),
@@ -75,8 +79,8 @@ fn rows(members: &[Member], committed: &BTreeMap<Place, Committed>, ends: &BTree
         crate::sort::by_key(&mut places, |(_, partition)| *partition);
         rows.extend(places.iter().map(|place| row(place, Some(at))));
     }
-    let held: HashSet<&Place> = members.iter().flat_map(|member| &member.assigned).collect();
-    let mut unassigned: Vec<&Place> = committed.keys().filter(|place| !held.contains(place)).collect();
+    let held: HashSet<&PartitionKey> = members.iter().flat_map(|member| &member.assigned).collect();
+    let mut unassigned: Vec<&PartitionKey> = committed.keys().filter(|place| !held.contains(place)).collect();
     crate::sort::by_key(&mut unassigned, |(_, partition)| *partition);
     rows.extend(unassigned.into_iter().map(|place| row(place, None)));
     rows

@@ -1,21 +1,24 @@
 //! The input of an offset reset: topic and partition arguments, and the CSV format for exported plans.
 
+#[doc(hidden)]
+pub use crate::compat::in_plan::*;
+
 use super::plan_file::PlanFile;
 use crate::failure::Failure;
 
 /// A topic partition, as topic name and partition index.
-pub type Place = (String, i32);
+pub type PartitionKey = (String, i32);
 
 /// A requested topic with its selected partitions, or `None` for all of them.
-pub type Asked = (String, Option<Vec<i32>>);
+pub type TopicSelection = (String, Option<Vec<i32>>);
 
 /// Parses topics given as `name` or `name:0,1`.
-pub fn parse_topics(topics: &[String]) -> Result<Vec<Asked>, Failure> {
+pub fn parse_topics(topics: &[String]) -> Result<Vec<TopicSelection>, Failure> {
     topics.iter().map(|topic| parse_topic(topic)).collect()
 }
 
 /// Parses `topic:0,1`. A topic without a partition list selects all its partitions.
-fn parse_topic(arg: &str) -> Result<Asked, Failure> {
+fn parse_topic(arg: &str) -> Result<TopicSelection, Failure> {
     if !arg.contains(':') {
         return Ok((arg.to_owned(), None));
     }

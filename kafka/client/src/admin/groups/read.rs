@@ -1,6 +1,6 @@
 //! Lists and describes groups, their members and their committed offsets.
 
-use super::plan::Place;
+use super::plan::PartitionKey;
 use crate::{Broker, Client, CoordinatorKind, Error, Topics};
 use protocol::messages::offset_fetch::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
 use protocol::messages::{
@@ -78,9 +78,9 @@ pub struct Member {
     pub instance: Option<String>,
     pub client: String,
     pub host: String,
-    pub assigned: Vec<Place>,
+    pub assigned: Vec<PartitionKey>,
     /// The target assignment. Only consumer-protocol and streams groups report one.
-    pub target: Vec<Place>,
+    pub target: Vec<PartitionKey>,
     pub epoch: Option<i32>,
     /// Whether it uses the new protocol, or `None` if the broker does not report that.
     pub is_upgraded: Option<bool>,
@@ -191,7 +191,7 @@ enum ConsumerDescription {
 }
 
 fn describe_consumer(client: &mut Client, id: &str, broker: &Broker) -> Result<ConsumerDescription, Error> {
-    if !client.home()?.served().has(ApiKey::ConsumerGroupDescribe) {
+    if !client.bootstrap_connection()?.supported_versions().has(ApiKey::ConsumerGroupDescribe) {
         return Ok(ConsumerDescription::NotConsumerGroup(None));
     }
     let request = ConsumerGroupDescribeRequest { group_ids: vec![id.into()], include_authorized_operations: false };
@@ -224,7 +224,7 @@ fn describe_consumer(client: &mut Client, id: &str, broker: &Broker) -> Result<C
 
 /// A member in a ConsumerGroupDescribe response.
 pub(super) fn consumer_member(member: &consumer_group_describe::Member<'_>) -> Member {
-    let places = |assignment: &consumer_group_describe::Assignment<'_>| -> Vec<Place> {
+    let places = |assignment: &consumer_group_describe::Assignment<'_>| -> Vec<PartitionKey> {
         let rows = assignment.topic_partitions.iter();
         rows.flat_map(|row| row.partitions.iter().map(|partition| (row.topic_name.to_string(), *partition))).collect()
     };
@@ -283,7 +283,7 @@ pub(super) fn classic_member(member: &describe_groups::DescribedGroupMember<'_>)
 
 /// Decodes the partitions of a classic member's assignment. A client with a custom protocol may send other bytes, which
 /// yield no partitions.
-pub fn assigned(bytes: &[u8]) -> Vec<Place> {
+pub fn assigned(bytes: &[u8]) -> Vec<PartitionKey> {
     /// A member chooses the bytes, and each partition costs a copy of its topic's name.
     const PARTITIONS_MAX: usize = 100_000;
     const NAME_BYTES_MAX: usize = 249;
@@ -297,7 +297,7 @@ pub fn assigned(bytes: &[u8]) -> Vec<Place> {
 }
 
 /// Every committed offset of a group.
-pub fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<Place, Committed>, Error> {
+pub fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<PartitionKey, Committed>, Error> {
     fetch_committed_offsets(client, id, None)
 }
 
@@ -306,8 +306,8 @@ pub fn committed(client: &mut Client, id: &str) -> Result<BTreeMap<Place, Commit
 pub(crate) fn fetch_committed_offsets(
     client: &mut Client,
     id: &str,
-    stable: Option<&[Place]>,
-) -> Result<BTreeMap<Place, Committed>, Error> {
+    stable: Option<&[PartitionKey]>,
+) -> Result<BTreeMap<PartitionKey, Committed>, Error> {
     client.retrying(|client| {
         let broker = client.coordinator(CoordinatorKind::Group, id)?;
         committed_at(client, broker, id, stable)
@@ -318,9 +318,9 @@ fn committed_at(
     client: &mut Client,
     broker: i32,
     id: &str,
-    stable: Option<&[Place]>,
-) -> Result<BTreeMap<Place, Committed>, Error> {
-    let version = client.home()?.version_for::<OffsetFetchRequest<'_>>()?;
+    stable: Option<&[PartitionKey]>,
+) -> Result<BTreeMap<PartitionKey, Committed>, Error> {
+    let version = client.bootstrap_connection()?.version_for::<OffsetFetchRequest<'_>>()?;
     let require_stable = stable.is_some() && version >= 7;
     let named = stable.map(|places| {
         let topics = places.chunk_by(|a, b| a.0 == b.0);

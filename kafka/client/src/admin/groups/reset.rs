@@ -1,12 +1,12 @@
 //! Computes the new offsets of an offset reset, and checks them against the logs.
 
-use super::plan::{self, Place};
+use super::plan::{self, PartitionKey};
 use super::read::{Committed, Kind};
 use super::{any, if_found};
 use crate::failure::Failure;
 use crate::text::{counted, escaped};
 use crate::time::{self, TimeError};
-use crate::{At, Client, Cluster, Error, Isolation};
+use crate::{Client, Cluster, Error, Isolation, OffsetSpec};
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,16 +23,16 @@ pub enum Scenario {
     /// The first record at or after this time, in milliseconds since 1970.
     Moment(i64),
     /// Each partition's own offset.
-    Plan(BTreeMap<Place, i64>),
+    Plan(BTreeMap<PartitionKey, i64>),
 }
 
 /// The offsets to set, and what the user should know about them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
 pub struct Prepared {
-    pub offsets: BTreeMap<Place, i64>,
+    pub offsets: BTreeMap<PartitionKey, i64>,
     /// The partitions without a record at or after the timestamp. They are reset to the log end.
-    pub without_record: BTreeSet<Place>,
+    pub without_record: BTreeSet<PartitionKey>,
     /// A notice for each offset that was out of range and has been clamped.
     pub moved: Vec<String>,
 }
@@ -46,12 +46,12 @@ pub enum ResetError {
     #[error("Cannot shift offset for partition {topic}-{partition} since there is no current committed offset")]
     NothingToShift { topic: String, partition: i32 },
     #[error("The partitions \"{}\" do not exist", places(.0))]
-    NoSuchPartitions(Vec<Place>),
+    NoSuchPartitions(Vec<PartitionKey>),
     #[error("The partitions \"{}\" have no leader", places(.0))]
-    NoLeader(Vec<Place>),
+    NoLeader(Vec<PartitionKey>),
 }
 
-fn places(places: &[Place]) -> String {
+fn places(places: &[PartitionKey]) -> String {
     places.iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect::<Vec<_>>().join(",")
 }
 
@@ -83,7 +83,7 @@ impl Scenario {
                 (Some('+'), rest) => Scenario::ShiftBy(number(rest)?),
                 (Some('-'), rest) => Scenario::ShiftBy(number(rest)?.saturating_neg()),
                 (Some('@'), rest) => Scenario::Moment(
-                    time::moment_or_ago(rest).map_err(|error| Failure::usage(format!("--to: {error}")))?,
+                    time::parse_timestamp_or_ago(rest).map_err(|error| Failure::usage(format!("--to: {error}")))?,
                 ),
                 _ => Scenario::Offset(number(text)?),
             },
@@ -102,9 +102,9 @@ pub struct Preview {
     /// The group's type.
     pub kind: Kind,
     /// The new offsets, as [`any::set_offsets`] takes them.
-    pub offsets: Vec<(Place, i64)>,
+    pub offsets: Vec<(PartitionKey, i64)>,
     /// The offsets that are committed now.
-    pub before: BTreeMap<Place, i64>,
+    pub before: BTreeMap<PartitionKey, i64>,
     /// One for each offset that was clamped to its log.
     pub notices: Vec<String>,
 }
@@ -137,7 +137,7 @@ pub fn preview(client: &mut Client, group: &str, topics: &[String], scenario: &S
 ///
 /// # Errors
 /// A topic or partition does not exist, or a partition has no leader.
-pub fn existing(client: &mut Client, wanted: &[plan::Asked]) -> Result<Vec<Place>, ResetError> {
+pub fn existing(client: &mut Client, wanted: &[plan::TopicSelection]) -> Result<Vec<PartitionKey>, ResetError> {
     let cluster = client.metadata_of(&mut wanted.iter().map(|(topic, _)| topic.as_str()))?;
     let mut found = Vec::new();
     for (topic, partitions) in wanted {
@@ -150,8 +150,8 @@ pub fn existing(client: &mut Client, wanted: &[plan::Asked]) -> Result<Vec<Place
     Ok(found)
 }
 
-fn check(cluster: &Cluster, places: &[Place]) -> Result<(), ResetError> {
-    let find = |place: &&Place| cluster.topic(&place.0)?.partitions.iter().find(|p| p.index == place.1);
+fn check(cluster: &Cluster, places: &[PartitionKey]) -> Result<(), ResetError> {
+    let find = |place: &&PartitionKey| cluster.topic(&place.0)?.partitions.iter().find(|p| p.index == place.1);
     let missing: Vec<_> = places.iter().filter(|place| find(place).is_none()).cloned().collect();
     if !missing.is_empty() {
         return Err(ResetError::NoSuchPartitions(missing));
@@ -166,12 +166,12 @@ pub fn prepare(
     client: &mut Client,
     kind: Kind,
     group: &str,
-    places: &[Place],
+    places: &[PartitionKey],
     scenario: &Scenario,
 ) -> Result<Prepared, ResetError> {
     match scenario {
-        Scenario::Earliest => at(client, places, At::Earliest),
-        Scenario::Latest => at(client, places, At::Latest),
+        Scenario::Earliest => at(client, places, OffsetSpec::Earliest),
+        Scenario::Latest => at(client, places, OffsetSpec::Latest),
         Scenario::Moment(ms) => at_timestamp(client, places, *ms),
         Scenario::Offset(offset) => {
             let requested = places.iter().map(|place| (place.clone(), *offset)).collect_map();
@@ -188,12 +188,16 @@ pub fn prepare(
 }
 
 /// Fetches metadata for the topics of these partitions.
-pub(crate) fn cluster_of(client: &mut Client, places: &[Place]) -> Result<Cluster, Error> {
+pub(crate) fn cluster_of(client: &mut Client, places: &[PartitionKey]) -> Result<Cluster, Error> {
     client.metadata_of(&mut places.iter().map(|(topic, _)| topic.as_str()))
 }
 
 /// Looks up one offset in each partition. Fails if any partition does.
-fn list_offsets(client: &mut Client, places: &[Place], at: At) -> Result<BTreeMap<Place, i64>, ResetError> {
+fn list_offsets(
+    client: &mut Client,
+    places: &[PartitionKey],
+    at: OffsetSpec,
+) -> Result<BTreeMap<PartitionKey, i64>, ResetError> {
     let cluster = cluster_of(client, places)?;
     let wanted: Vec<_> = places.iter().map(|(topic, partition)| (topic.as_str(), *partition, at)).collect();
     let found = client.list_offsets(&cluster, &wanted, Isolation::ReadUncommitted)?;
@@ -201,22 +205,22 @@ fn list_offsets(client: &mut Client, places: &[Place], at: At) -> Result<BTreeMa
     Ok(offsets.collect::<Result<_, Error>>()?)
 }
 
-fn at(client: &mut Client, places: &[Place], at: At) -> Result<Prepared, ResetError> {
+fn at(client: &mut Client, places: &[PartitionKey], at: OffsetSpec) -> Result<Prepared, ResetError> {
     Ok(Prepared { offsets: list_offsets(client, places, at)?, ..Prepared::default() })
 }
 
-fn at_timestamp(client: &mut Client, places: &[Place], ms: i64) -> Result<Prepared, ResetError> {
-    let mut offsets = list_offsets(client, places, At::Time(ms.max(0)))?;
-    let without: Vec<Place> =
+fn at_timestamp(client: &mut Client, places: &[PartitionKey], ms: i64) -> Result<Prepared, ResetError> {
+    let mut offsets = list_offsets(client, places, OffsetSpec::Time(ms.max(0)))?;
+    let without: Vec<PartitionKey> =
         offsets.iter().filter(|(_, offset)| **offset < 0).map(|(place, _)| place.clone()).collect();
-    offsets.extend(list_offsets(client, &without, At::Latest)?);
+    offsets.extend(list_offsets(client, &without, OffsetSpec::Latest)?);
     Ok(Prepared { offsets, without_record: without.into_iter().collect_set(), ..Prepared::default() })
 }
 
-fn clamp_to_log(client: &mut Client, requested: BTreeMap<Place, i64>) -> Result<Prepared, ResetError> {
-    let places: Vec<Place> = requested.keys().cloned().collect();
-    let log_starts = list_offsets(client, &places, At::Earliest)?;
-    let ends = list_offsets(client, &places, At::Latest)?;
+fn clamp_to_log(client: &mut Client, requested: BTreeMap<PartitionKey, i64>) -> Result<Prepared, ResetError> {
+    let places: Vec<PartitionKey> = requested.keys().cloned().collect();
+    let log_starts = list_offsets(client, &places, OffsetSpec::Earliest)?;
+    let ends = list_offsets(client, &places, OffsetSpec::Latest)?;
     let mut prepared = Prepared::default();
     for (place, requested) in requested {
         let log_start = log_starts.get(&place).copied().unwrap_or(0);
@@ -235,9 +239,9 @@ fn clamp_to_log(client: &mut Client, requested: BTreeMap<Place, i64>) -> Result<
 }
 
 fn shifted(
-    committed: &BTreeMap<Place, Committed>,
+    committed: &BTreeMap<PartitionKey, Committed>,
     client: &mut Client,
-    places: &[Place],
+    places: &[PartitionKey],
     by: i64,
 ) -> Result<Prepared, ResetError> {
     let mut requested = BTreeMap::new();
@@ -250,12 +254,12 @@ fn shifted(
 }
 
 fn current(
-    committed: &BTreeMap<Place, Committed>,
+    committed: &BTreeMap<PartitionKey, Committed>,
     client: &mut Client,
-    places: &[Place],
+    places: &[PartitionKey],
 ) -> Result<Prepared, ResetError> {
-    let without: Vec<Place> = places.iter().filter(|place| !committed.contains_key(*place)).cloned().collect();
-    let mut offsets = list_offsets(client, &without, At::Latest)?;
+    let without: Vec<PartitionKey> = places.iter().filter(|place| !committed.contains_key(*place)).cloned().collect();
+    let mut offsets = list_offsets(client, &without, OffsetSpec::Latest)?;
     for place in places {
         if let Some(committed) = committed.get(place) {
             offsets.insert(place.clone(), committed.offset);

@@ -1,6 +1,6 @@
 //! Share groups (KIP-932): their members and start offsets.
 
-use super::plan::Place;
+use super::plan::PartitionKey;
 use super::read::{self, Committed, Group, Kind, Member};
 use crate::admin::topics::change::PerTopic;
 use crate::{Client, CoordinatorKind, Error};
@@ -36,7 +36,7 @@ impl From<StartOffset> for Committed {
 }
 
 /// The partitions of a group. One has no start offset until its first acknowledgement.
-pub type Offsets = BTreeMap<Place, Result<Option<StartOffset>, Error>>;
+pub type Offsets = BTreeMap<PartitionKey, Result<Option<StartOffset>, Error>>;
 
 /// A share group with its members.
 ///
@@ -122,10 +122,10 @@ fn offsets_in(group: &DescribeShareGroupOffsetsResponseGroup<'_>) -> Result<Offs
 
 /// Sets start offsets of a group without members, and creates the group if necessary. Discards the partitions' delivery
 /// state.
-pub fn alter_offsets(client: &mut Client, id: &str, offsets: &[(Place, i64)]) -> Result<(), Error> {
+pub fn alter_offsets(client: &mut Client, id: &str, offsets: &[(PartitionKey, i64)]) -> Result<(), Error> {
     let mut offsets = offsets.to_vec();
     crate::sort::ascending(&mut offsets);
-    let partition = |((_, index), offset): &(Place, i64)| AlterShareGroupOffsetsRequestPartition {
+    let partition = |((_, index), offset): &(PartitionKey, i64)| AlterShareGroupOffsetsRequestPartition {
         partition_index: *index,
         start_offset: *offset,
     };

@@ -1,6 +1,6 @@
 //! Streams groups (KIP-1071): topology, members and tasks. They commit offsets like consumer groups.
 
-use super::plan::Place;
+use super::plan::PartitionKey;
 use super::read::{self, Group, Kind, Member};
 use crate::{Client, Error};
 use protocol::btree::CollectBTree;
@@ -103,7 +103,7 @@ fn subtopologies<'g, 'a>(group: &'g DescribedGroup<'a>) -> &'g [wire::Subtopolog
     group.topology.as_ref().and_then(|it| it.subtopologies.as_deref()).unwrap_or_default()
 }
 
-fn partitions(subtopologies: &[wire::Subtopology<'_>], tasks: &[wire::TaskIds<'_>]) -> Vec<Place> {
+fn partitions(subtopologies: &[wire::Subtopology<'_>], tasks: &[wire::TaskIds<'_>]) -> Vec<PartitionKey> {
     let mut places = Vec::new();
     for tasks in tasks {
         let Some(part) = subtopologies.iter().find(|it| it.subtopology_id == tasks.subtopology_id) else { continue };

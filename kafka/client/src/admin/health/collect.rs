@@ -1,6 +1,6 @@
 //! Collects the cluster's status. It must work without a controller, so the DescribeQuorum request has a short timeout.
 
-use super::diagnose::{Node, Picture, Seat};
+use super::diagnose::{ClusterSnapshot, Node, QuorumRole};
 use crate::admin::configs::resource::{BROKER_DEFAULTS, Kind, Resource};
 use crate::admin::quorum::{self, Quorum};
 use crate::admin::tiers::{BackupStatus, Report};
@@ -21,12 +21,12 @@ const CONTROLLER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The version and commit of each node that reports them, by node id.
 type Builds = BTreeMap<i32, Build>;
 
-/// A [`Picture`], with what each node runs.
+/// A [`ClusterSnapshot`], with what each node runs.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Status {
     /// Nodes, quorum and topics.
-    pub picture: Picture,
+    pub picture: ClusterSnapshot,
     /// By node id. Missing for nodes that this client cannot reach, for Kafka, and for Ringlog before 0.4.
     pub builds: BTreeMap<i32, Build>,
     /// By node id, for the brokers that have a bucket or know of a tiered topic.
@@ -40,14 +40,14 @@ impl Status {
         self.tiers.values().filter_map(|report| report.backup.as_ref()).min_by_key(|backup| backup.age_ms)
     }
 
-    /// [`Picture::problems`], followed by those that the metadata does not show, such as records that were set aside.
+    /// [`ClusterSnapshot::problems`], followed by those that the metadata does not show, such as records that were set aside.
     pub fn problems(&self) -> Vec<String> {
         self.picture.problems().into_iter().chain(self.hidden.iter().cloned()).collect()
     }
 }
 
 /// Collects the state of nodes, quorum and topics.
-pub fn describe(client: &mut Client) -> Result<Picture, Error> {
+pub fn describe(client: &mut Client) -> Result<ClusterSnapshot, Error> {
     collect_with_retry(client).map(|status| status.picture)
 }
 
@@ -111,13 +111,13 @@ fn collect_status(client: &mut Client) -> Result<Status, Error> {
             let responding = nodes.iter().find(|(_, node)| node.silence.is_none()).map(|(id, _)| *id);
             for (id, address) in responding.and_then(|id| configured_voters(client, id)).unwrap_or_default() {
                 nodes.entry(id).or_insert_with(|| Node { address: Some(address), ..Node::default() }).seat =
-                    Some(Seat::Voter);
+                    Some(QuorumRole::Voter);
             }
             builds.extend(probe(client, nodes.iter_mut().filter(|(_, node)| !node.is_broker)));
         }
     }
     Ok(Status {
-        picture: Picture { cluster_id: registered.cluster_id, quorum, nodes, topics },
+        picture: ClusterSnapshot { cluster_id: registered.cluster_id, quorum, nodes, topics },
         builds,
         tiers: BTreeMap::new(),
         hidden: Vec::new(),
@@ -193,9 +193,9 @@ fn examine_controllers(client: &Client, nodes: &mut BTreeMap<i32, Node>, quorum:
 /// voters are applied later and take precedence.
 fn add_quorum_roles(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
     let seats = [
-        (&quorum.observers[..], Seat::Observer),
-        (&quorum.voters, Seat::Voter),
-        (std::slice::from_ref(&quorum.leader), Seat::Leader),
+        (&quorum.observers[..], QuorumRole::Observer),
+        (&quorum.voters, QuorumRole::Voter),
+        (std::slice::from_ref(&quorum.leader), QuorumRole::Leader),
     ];
     for (replicas, seat) in seats {
         // A broker whose disk was wiped is listed twice, and the entry for the new disk has the later fetch.
@@ -207,7 +207,7 @@ fn add_quorum_roles(nodes: &mut BTreeMap<i32, Node>, quorum: &Quorum) {
             node.address = node.address.take().or_else(|| Some(listener?.1.clone()));
             let fetched_ms_ago = quorum.age_ms(replica.last_fetch_timestamp);
             let is_later = |ms: i64| fetched_ms_ago.is_none_or(|voters_ms| ms < voters_ms);
-            node.has_other_disk = seat == Seat::Voter && node.fetched_ms_ago.is_some_and(is_later);
+            node.has_other_disk = seat == QuorumRole::Voter && node.fetched_ms_ago.is_some_and(is_later);
             (node.seat, node.fetched_ms_ago) = (Some(seat), fetched_ms_ago);
             node.lag = (replica.log_end_offset >= 0).then(|| quorum.lag(replica));
         }

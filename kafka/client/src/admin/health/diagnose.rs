@@ -17,7 +17,7 @@ const CLUSTER_WIDE: [Sickness; 3] =
 /// A snapshot of the cluster's quorum, nodes and topics.
 #[derive(Debug, Default)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
-pub struct Picture {
+pub struct ClusterSnapshot {
     pub cluster_id: String,
     /// `None` if no controller responds.
     pub quorum: Option<Quorum>,
@@ -37,7 +37,7 @@ pub struct Node {
     pub silence: Option<String>,
     /// The problems that the node reports about itself.
     pub sickness: Vec<Sickness>,
-    pub seat: Option<Seat>,
+    pub seat: Option<QuorumRole>,
     /// Its lag in the metadata log, in records.
     pub lag: Option<i64>,
     pub fetched_ms_ago: Option<i64>,
@@ -48,7 +48,7 @@ pub struct Node {
 /// A node's role in the controller quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
-pub enum Seat {
+pub enum QuorumRole {
     Leader,
     Voter,
     Observer,
@@ -57,7 +57,7 @@ pub enum Seat {
 /// The state of an unhealthy partition, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "the other names are Kafka's terms")]
-pub enum Harm {
+pub enum PartitionProblem {
     Offline,
     UnderMinIsr,
     UnderReplicated,
@@ -69,14 +69,14 @@ pub enum Harm {
 pub struct Finding<'p> {
     pub topic: &'p str,
     pub partition: &'p Partition,
-    pub harm: Harm,
+    pub harm: PartitionProblem,
     pub why: String,
 }
 
 impl Node {
     /// Whether it is a voter of the quorum.
     pub fn votes(&self) -> bool {
-        matches!(self.seat, Some(Seat::Leader | Seat::Voter))
+        matches!(self.seat, Some(QuorumRole::Leader | QuorumRole::Voter))
     }
 
     pub(super) fn is_fetch_overdue(&self) -> bool {
@@ -89,29 +89,29 @@ impl Node {
     }
 }
 
-impl Seat {
+impl QuorumRole {
     /// Its name in reports.
     pub fn name(self) -> &'static str {
         match self {
-            Seat::Leader => "leader",
-            Seat::Voter => "voter",
-            Seat::Observer => "observer",
+            QuorumRole::Leader => "leader",
+            QuorumRole::Voter => "voter",
+            QuorumRole::Observer => "observer",
         }
     }
 }
 
-impl Harm {
+impl PartitionProblem {
     /// Its name in reports.
     pub fn name(self) -> &'static str {
         match self {
-            Harm::Offline => "offline",
-            Harm::UnderMinIsr => "under-min-isr",
-            Harm::UnderReplicated => "under-replicated",
+            PartitionProblem::Offline => "offline",
+            PartitionProblem::UnderMinIsr => "under-min-isr",
+            PartitionProblem::UnderReplicated => "under-replicated",
         }
     }
 }
 
-impl Picture {
+impl ClusterSnapshot {
     /// The partitions of all topics.
     pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.topics.iter().flat_map(|topic| &topic.topic.partitions)
@@ -133,7 +133,7 @@ impl Picture {
             // If no broker reaches a controller, the fault is the quorum's.
             Sickness::NoController => self.quorum.is_some() || self.nodes.values().any(has_controller),
             // The node's metadata may be behind the leader's.
-            Sickness::NotVoter => node.seat == Some(Seat::Observer),
+            Sickness::NotVoter => node.seat == Some(QuorumRole::Observer),
             _ => true,
         };
         node.sickness.iter().copied().filter(is_its_own).collect()
@@ -145,7 +145,7 @@ impl Picture {
     }
 
     /// The state name and the reason, if the node is unhealthy.
-    pub fn ailment(&self, node: &Node) -> Option<(&'static str, String)> {
+    pub fn node_problem(&self, node: &Node) -> Option<(&'static str, String)> {
         let (symptom, causes) = (self.symptom(node), self.causes(node));
         if causes.is_empty() {
             return symptom;
@@ -153,7 +153,7 @@ impl Picture {
         Some((symptom.map_or("sick", |(word, _)| word), joined(causes.into_iter().map(Sickness::description), "; ")))
     }
 
-    /// Like [`ailment`](Self::ailment), but without the node's own report.
+    /// Like [`node_problem`](Self::node_problem), but without the node's own report.
     fn symptom(&self, node: &Node) -> Option<(&'static str, String)> {
         match &node.silence {
             Some(cause) if node.is_fenced => Some(("down", cause.clone())),
@@ -162,7 +162,7 @@ impl Picture {
                 Some(("fenced", "it answers, but is starting, stopping or cut off from the controller".to_owned()))
             }
             None if self.quorum.is_some()
-                && node.seat == Some(Seat::Voter)
+                && node.seat == Some(QuorumRole::Voter)
                 && (node.is_fetch_overdue() || node.has_other_disk) =>
             {
                 let cause = if node.has_other_disk {
@@ -182,7 +182,7 @@ impl Picture {
         let nodes = self
             .nodes
             .iter()
-            .filter_map(|(id, node)| self.ailment(node).map(|(word, why)| format!("node {id} is {word}: {why}")));
+            .filter_map(|(id, node)| self.node_problem(node).map(|(word, why)| format!("node {id} is {word}: {why}")));
         self.quorum
             .is_none()
             .then(|| self.why_no_controller())
@@ -248,7 +248,7 @@ impl Picture {
                 ""
             };
             let (nodes, ids) = (plural(candidates.len()), joined(&candidates, ","));
-            let is_healthy = |id: &i32| self.nodes.get(id).is_some_and(|node| self.ailment(node).is_none());
+            let is_healthy = |id: &i32| self.nodes.get(id).is_some_and(|node| self.node_problem(node).is_none());
             let is_damaged =
                 |id: &i32| self.nodes.get(id).is_some_and(|node| node.sickness.contains(&Sickness::ReplicaDamaged));
             let effect = if candidates.iter().all(|id| is_healthy(id) && partition.offline.contains(id)) {
@@ -264,11 +264,11 @@ impl Picture {
             } else {
                 format!("only node{nodes} {ids} can lead without loss{why}")
             };
-            (Harm::Offline, waits.then_some(effect))
+            (PartitionProblem::Offline, waits.then_some(effect))
         } else if in_sync.len() < needed {
-            (Harm::UnderMinIsr, Some(format!("acks=all needs {needed} in sync")))
+            (PartitionProblem::UnderMinIsr, Some(format!("acks=all needs {needed} in sync")))
         } else if in_sync.len() < topic.replica_count(partition) {
-            (Harm::UnderReplicated, None)
+            (PartitionProblem::UnderReplicated, None)
         } else {
             return None;
         };
@@ -312,13 +312,13 @@ mod tests {
 
     /// Three voters, and one partition on all of them with min.insync.replicas=2. There is a controller while a
     /// majority is alive.
-    fn picture(dead: &[i32], leader: Option<i32>, isr: &[i32]) -> Picture {
+    fn snapshot(dead: &[i32], leader: Option<i32>, isr: &[i32]) -> ClusterSnapshot {
         let quorum = (dead.len() < 2).then(Quorum::default);
         let node = |id| Node {
             is_broker: true,
             is_fenced: quorum.is_some() && dead.contains(&id),
             silence: dead.contains(&id).then(|| "refused".to_owned()),
-            seat: Some(Seat::Voter),
+            seat: Some(QuorumRole::Voter),
             fetched_ms_ago: Some(0),
             ..Node::default()
         };
@@ -329,75 +329,80 @@ mod tests {
             configs: vec![Entry { name: "min.insync.replicas".into(), value: Some("2".into()), ..Entry::default() }],
             moving: BTreeMap::new(),
         };
-        Picture { nodes: (1..=3).map(|id| (id, node(id))).collect(), quorum, topics: vec![topic], ..Picture::default() }
+        ClusterSnapshot {
+            nodes: (1..=3).map(|id| (id, node(id))).collect(),
+            quorum,
+            topics: vec![topic],
+            ..ClusterSnapshot::default()
+        }
     }
 
     #[test]
     fn unhealthy_partitions_are_explained() {
-        let check = |picture: Picture, expect: &str| {
+        let check = |snapshot: ClusterSnapshot, expect: &str| {
             assert_eq!(
-                joined(picture.findings().iter().map(|one| format!("{}: {}", one.harm.name(), one.why)), ""),
+                joined(snapshot.findings().iter().map(|one| format!("{}: {}", one.harm.name(), one.why)), ""),
                 expect
             );
         };
-        check(picture(&[], Some(1), &[1, 2, 3]), "");
-        check(picture(&[], Some(1), &[1, 2]), "under-replicated: node 3 is behind");
+        check(snapshot(&[], Some(1), &[1, 2, 3]), "");
+        check(snapshot(&[], Some(1), &[1, 2]), "under-replicated: node 3 is behind");
         check(
-            picture(&[3], Some(1), &[1]),
+            snapshot(&[3], Some(1), &[1]),
             "under-min-isr: node 2 is behind; node 3 is down; acks=all needs 2 in sync",
         );
         check(
-            picture(&[3], None, &[]),
+            snapshot(&[3], None, &[]),
             "offline: node 1 is behind; node 2 is behind; node 3 is down; only node 3 can lead without loss",
         );
-        assert!(picture(&[], None, &[]).findings()[0].why.ends_with("the active controller's log says why none does"));
-        check(picture(&[2, 3], Some(2), &[1, 2, 3]), "offline: node 2 is unreachable; node 3 is unreachable");
+        assert!(snapshot(&[], None, &[]).findings()[0].why.ends_with("the active controller's log says why none does"));
+        check(snapshot(&[2, 3], Some(2), &[1, 2, 3]), "offline: node 2 is unreachable; node 3 is unreachable");
     }
 
     #[test]
     fn internal_partitions_do_not_hide_the_users() {
-        let mut picture = picture(&[], Some(1), &[1, 2]);
-        let mut internal = picture.topics[0].clone();
+        let mut snapshot = snapshot(&[], Some(1), &[1, 2]);
+        let mut internal = snapshot.topics[0].clone();
         (internal.topic.name, internal.topic.is_internal) = ("__consumer_offsets".into(), true);
-        picture.topics.insert(0, internal);
-        assert_eq!(joined(picture.findings().iter().map(|finding| finding.topic), " "), "t __consumer_offsets");
+        snapshot.topics.insert(0, internal);
+        assert_eq!(joined(snapshot.findings().iter().map(|finding| finding.topic), " "), "t __consumer_offsets");
     }
 
     #[test]
     fn a_nodes_own_report_replaces_the_symptom() {
-        let with = |mut picture: Picture, cause| {
-            picture.nodes.get_mut(&3).unwrap().sickness = vec![cause];
-            picture
+        let with = |mut snapshot: ClusterSnapshot, cause| {
+            snapshot.nodes.get_mut(&3).unwrap().sickness = vec![cause];
+            snapshot
         };
-        let full = with(picture(&[], Some(1), &[1, 2]), Sickness::DiskFull);
+        let full = with(snapshot(&[], Some(1), &[1, 2]), Sickness::DiskFull);
         assert_eq!(full.problems(), ["node 3 is sick: a log directory is nearly full, and refuses producers"]);
         assert!(full.findings()[0].why.starts_with("node 3: a log directory is nearly full"));
 
-        assert!(with(picture(&[], Some(1), &[1]), Sickness::DiskSlow).problems().is_empty());
+        assert!(with(snapshot(&[], Some(1), &[1]), Sickness::DiskSlow).problems().is_empty());
         let is_blamed =
-            |dead| with(picture(dead, None, &[]), Sickness::NoController).problems().concat().contains("node 3");
+            |dead| with(snapshot(dead, None, &[]), Sickness::NoController).problems().concat().contains("node 3");
         assert!(is_blamed(&[]) && !is_blamed(&[1, 2]));
     }
 
     #[test]
     fn voters_with_one_address_are_a_problem() {
-        let mut picture = picture(&[], Some(1), &[1]);
+        let mut snapshot = snapshot(&[], Some(1), &[1]);
         let listener = |(id, port)| (id, vec![("C".to_owned(), Address::new("a", port))]);
-        picture.quorum.as_mut().unwrap().listeners = [(1, 1), (2, 2), (3, 1)].map(listener).into();
-        assert_eq!(picture.problems(), ["voters 1 and 3 both advertise a:1: correct advertised.listeners"]);
+        snapshot.quorum.as_mut().unwrap().listeners = [(1, 1), (2, 2), (3, 1)].map(listener).into();
+        assert_eq!(snapshot.problems(), ["voters 1 and 3 both advertise a:1: correct advertised.listeners"]);
     }
 
     #[test]
     fn unhealthy_nodes_are_explained() {
-        let mut healthy = picture(&[], Some(1), &[1]);
+        let mut healthy = snapshot(&[], Some(1), &[1]);
         assert!(healthy.problems().is_empty());
         healthy.nodes.get_mut(&2).unwrap().fetched_ms_ago = None;
         assert!(healthy.problems()[0].starts_with("node 2 is silent"));
         healthy.nodes.get_mut(&1).unwrap().has_other_disk = true;
         assert!(healthy.problems()[0].starts_with("node 1 is silent: it runs with another directory.id"));
-        assert_eq!(picture(&[3], None, &[]).problems(), ["node 3 is down: refused"]);
+        assert_eq!(snapshot(&[3], None, &[]).problems(), ["node 3 is down: refused"]);
         assert!(
-            picture(&[2, 3], None, &[]).problems()[0].contains("1 of 3 voters can be reached, and a majority is 2")
+            snapshot(&[2, 3], None, &[]).problems()[0].contains("1 of 3 voters can be reached, and a majority is 2")
         );
     }
 }

@@ -1,6 +1,6 @@
 //! What would break if a node stopped, or left the quorum, now.
 
-use super::{Node, Picture};
+use super::{ClusterSnapshot, Node};
 use crate::admin::log_dirs;
 use crate::text::joined;
 use crate::{Client, Error, Topics};
@@ -20,7 +20,7 @@ pub enum Risk {
     Hidden { topic: String },
 }
 
-impl Picture {
+impl ClusterSnapshot {
     /// All risks of stopping a node.
     pub fn risks_of_stopping(&self, id: i32) -> Vec<Risk> {
         if self.quorum.is_none() {

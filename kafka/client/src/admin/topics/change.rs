@@ -107,7 +107,7 @@ pub fn delete(client: &mut Client, names: &[&str]) -> Result<Vec<PerTopic>, Erro
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    let by_name = client.home()?.version_for::<DeleteTopicsRequest<'_>>()? < 6;
+    let by_name = client.bootstrap_connection()?.version_for::<DeleteTopicsRequest<'_>>()? < 6;
     let state = |name: &&str| DeleteTopicState { name: Some((*name).to_owned().into()), ..DeleteTopicState::default() };
     let request = DeleteTopicsRequest {
         topics: if by_name { Vec::new() } else { names.iter().map(state).collect() },

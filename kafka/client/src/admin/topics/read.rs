@@ -1,5 +1,8 @@
 //! Describes topics: their metadata, configs and ongoing reassignments.
 
+#[doc(hidden)]
+pub use crate::compat::in_read::*;
+
 use crate::admin::configs::resource::{Entry, Kind, Source, describe_request};
 use crate::admin::reassignments;
 use crate::{Client, Cluster, Error, Partition, Topic, TopicPartition, Topics};
@@ -11,7 +14,7 @@ use protocol::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, HashMap};
 
 /// The default number of partitions per DescribeTopicPartitions response.
-pub const PARTITIONS_PER_ANSWER: i32 = 2000;
+pub const PARTITIONS_PER_PAGE: i32 = 2000;
 
 /// A topic with all that a description shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,12 +26,12 @@ pub struct Described {
     /// Every config with its value, in the broker's order.
     pub configs: Vec<Entry>,
     /// The ongoing reassignments, by partition.
-    pub moving: BTreeMap<i32, Moving>,
+    pub moving: BTreeMap<i32, OngoingReassignment>,
 }
 
 /// An ongoing reassignment of one partition (KIP-455).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Moving {
+pub struct OngoingReassignment {
     /// All replicas, including those being added and removed.
     pub replicas: Vec<i32>,
     /// The replicas being added.
@@ -49,7 +52,7 @@ pub struct Elr {
 /// A topic, and the eligible replicas of its partitions.
 type WithElr = (Topic, BTreeMap<i32, Elr>);
 
-impl Moving {
+impl OngoingReassignment {
     /// The replicas once the move is complete.
     pub fn target(&self) -> Vec<i32> {
         self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
@@ -59,8 +62,9 @@ impl Moving {
 impl Described {
     /// A partition's replication factor, without the replicas that a reassignment is adding.
     pub fn replica_count(&self, partition: &Partition) -> usize {
-        let moves =
-            |moving: &&Moving| moving.adding.iter().chain(&moving.removing).any(|id| partition.replicas.contains(id));
+        let moves = |moving: &&OngoingReassignment| {
+            moving.adding.iter().chain(&moving.removing).any(|id| partition.replicas.contains(id))
+        };
         match self.moving.get(&partition.index).filter(moves) {
             Some(moving) => moving.replicas.len().saturating_sub(moving.adding.len()),
             None => partition.replicas.len(),
@@ -85,7 +89,7 @@ impl Described {
 
 /// The filters for unhealthy partitions that `kafka-topics --describe` has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum PartitionFilter {
     /// Fewer replicas in sync than there are.
     UnderReplicated,
     /// Fewer in sync than `min.insync.replicas`.
@@ -96,16 +100,16 @@ pub enum Trouble {
     Unavailable,
 }
 
-impl Trouble {
+impl PartitionFilter {
     /// Whether a partition matches this filter.
     pub fn is_that_of(self, topic: &Described, partition: &Partition, cluster: &Cluster) -> bool {
         let is_alive = |id: i32| cluster.brokers.iter().any(|broker| broker.id == id);
         let min_isr = topic.min_isr();
         match self {
-            Trouble::UnderReplicated => partition.isr.len() < topic.replica_count(partition),
-            Trouble::UnderMinIsr => partition.leader.is_none() || partition.isr.len() < min_isr,
-            Trouble::AtMinIsr => partition.isr.len() == min_isr,
-            Trouble::Unavailable => !partition.leader.is_some_and(is_alive),
+            PartitionFilter::UnderReplicated => partition.isr.len() < topic.replica_count(partition),
+            PartitionFilter::UnderMinIsr => partition.leader.is_none() || partition.isr.len() < min_isr,
+            PartitionFilter::AtMinIsr => partition.isr.len() == min_isr,
+            PartitionFilter::Unavailable => !partition.leader.is_some_and(is_alive),
         }
     }
 }
@@ -122,13 +126,13 @@ pub fn by_name(client: &mut Client, names: &[&str], page_size: i32) -> Result<Ve
 
 /// Describes topics without their reassignments, which only the controller knows.
 pub fn without_controller(client: &mut Client, names: &[&str]) -> Result<Vec<Described>, Error> {
-    let topics = partitions(client, names, PARTITIONS_PER_ANSWER)?;
+    let topics = partitions(client, names, PARTITIONS_PER_PAGE)?;
     with_configs(client, topics)
 }
 
 /// Adds the ongoing reassignments.
 pub(crate) fn add_reassignments(client: &mut Client, topics: &mut [Described]) -> Result<(), Error> {
-    let mut moving: HashMap<String, BTreeMap<i32, Moving>> = HashMap::new();
+    let mut moving: HashMap<String, BTreeMap<i32, OngoingReassignment>> = HashMap::new();
     for (at, it) in list_reassignments(client, topics)? {
         moving.entry(at.topic).or_default().insert(at.partition, it);
     }
@@ -139,7 +143,7 @@ pub(crate) fn add_reassignments(client: &mut Client, topics: &mut [Described]) -
 }
 
 fn partitions(client: &mut Client, names: &[&str], page_size: i32) -> Result<Vec<WithElr>, Error> {
-    let pages = client.home()?.served().has(DescribeTopicPartitionsRequest::KEY);
+    let pages = client.bootstrap_connection()?.supported_versions().has(DescribeTopicPartitionsRequest::KEY);
     match pages {
         true => paged(client, names, page_size),
         false => {
@@ -264,8 +268,11 @@ pub fn configs<'a>(
 }
 
 /// The ongoing reassignments of `topics`. As in Kafka's tool, the list is empty if the broker cannot report them.
-fn list_reassignments(client: &mut Client, topics: &[Described]) -> Result<Vec<(TopicPartition, Moving)>, Error> {
-    if !client.home()?.served().has(ListPartitionReassignmentsRequest::KEY) {
+fn list_reassignments(
+    client: &mut Client,
+    topics: &[Described],
+) -> Result<Vec<(TopicPartition, OngoingReassignment)>, Error> {
+    if !client.bootstrap_connection()?.supported_versions().has(ListPartitionReassignmentsRequest::KEY) {
         return Ok(Vec::new());
     }
     let asked = topics.iter().map(|Described { topic, .. }| ListPartitionReassignmentsTopics {
@@ -293,7 +300,10 @@ mod tests {
             topic: Topic { name: "t".into(), ..Topic::default() },
             elr: BTreeMap::new(),
             configs: vec![setting],
-            moving: BTreeMap::from([(7, Moving { replicas: vec![1, 2, 3], adding: vec![3], removing: vec![1] })]),
+            moving: BTreeMap::from([(
+                7,
+                OngoingReassignment { replicas: vec![1, 2, 3], adding: vec![3], removing: vec![1] },
+            )]),
         }
     }
 
@@ -311,12 +321,12 @@ mod tests {
         let leaderless = Partition { leader: None, isr: vec![], ..healthy.clone() };
         let dead_leader = Partition { leader: Some(9), ..healthy.clone() };
         for (trouble, min_isr, expect) in [
-            (Trouble::UnderReplicated, "1", [false, true, true, false]),
-            (Trouble::UnderMinIsr, "2", [false, true, true, false]),
-            (Trouble::UnderMinIsr, "1", [false, false, true, false]),
-            (Trouble::AtMinIsr, "2", [true, false, false, true]),
-            (Trouble::AtMinIsr, "1", [false, true, false, false]),
-            (Trouble::Unavailable, "1", [false, false, true, true]),
+            (PartitionFilter::UnderReplicated, "1", [false, true, true, false]),
+            (PartitionFilter::UnderMinIsr, "2", [false, true, true, false]),
+            (PartitionFilter::UnderMinIsr, "1", [false, false, true, false]),
+            (PartitionFilter::AtMinIsr, "2", [true, false, false, true]),
+            (PartitionFilter::AtMinIsr, "1", [false, true, false, false]),
+            (PartitionFilter::Unavailable, "1", [false, false, true, true]),
         ] {
             let topic = described(min_isr);
             let got = [&healthy, &under_replicated, &leaderless, &dead_leader]

@@ -168,10 +168,10 @@ fn apply(client: &mut Client, update: &Update, io: &mut Io<'_>) -> Outcome {
         let to = if *verb == "disable" { String::new() } else { format!(" to {level}") };
         match result {
             Ok(()) => writeln!(io.out, "{name} {done} {verb}d{to}.")?,
-            Err(error) => writeln!(io.out, "{not_done} {verb} {name}{to}. {}", refusal.insert(error).words())?,
+            Err(error) => writeln!(io.out, "{not_done} {verb} {name}{to}. {}", refusal.insert(error).broker_message())?,
         }
     }
-    refusal.map_or(Ok(()), |error| Err(Failure::from(error).already_said()))
+    refusal.map_or(Ok(()), |error| Err(Failure::from(error).without_message()))
 }
 
 fn mapping(release: &str, io: &mut Io<'_>) -> Outcome {

@@ -15,7 +15,7 @@ use crate::io::Io;
 use crate::options::{ClusterArgs, Output};
 use clap::Args;
 use client::admin::balancing::{self, DEFAULT_THROTTLE, Job, Obstacle, Plan, Status, Task};
-use client::admin::health::{self, Picture, Risk};
+use client::admin::health::{self, ClusterSnapshot, Risk};
 use protocol::btree::CollectBTree;
 use report::{Phase, Report};
 
@@ -135,20 +135,20 @@ impl JobArgs {
             return Report::new(&job, &Plan::default(), self.output).print_outcome(Phase::Cancelled, io);
         }
 
-        let (picture, plan) = with_retries(client, |client| {
-            let mut picture = health::describe(client)?;
-            balancing::preview(client, &mut picture, &status, &job).map(|plan| (picture, plan))
+        let (snapshot, plan) = with_retries(client, |client| {
+            let mut snapshot = health::describe(client)?;
+            balancing::preview(client, &mut snapshot, &status, &job).map(|plan| (snapshot, plan))
         })?;
-        let report = Report::new(&job, &plan, self.output).of_cluster(&picture);
+        let report = Report::new(&job, &plan, self.output).of_cluster(&snapshot);
         // A job that is already running is not checked again: it waits for its obstacles to clear.
         if running.is_none()
-            && let Err(failure) = check(client, &job, &status, &picture, &plan)
+            && let Err(failure) = check(client, &job, &status, &snapshot, &plan)
         {
             report.print_outcome(Phase::Refused(&failure.message), io)?;
             return Err(failure);
         }
 
-        for id in status.decommissioned.iter().filter(|id| picture.nodes.contains_key(id)) {
+        for id in status.decommissioned.iter().filter(|id| snapshot.nodes.contains_key(id)) {
             io.notice(format!(
                 "node {id} is decommissioned, and stays empty until `ringlog cluster recommission {id}`"
             ));
@@ -179,17 +179,17 @@ impl JobArgs {
 const SEE_MOVES: &str = "`ringlog cluster moves` shows what is running, and can --wait for it or --cancel it";
 
 /// Refuses a job that cannot succeed.
-fn check(client: &mut Client, job: &Job, status: &Status, picture: &Picture, plan: &Plan) -> Outcome {
-    if picture.quorum.is_none() {
+fn check(client: &mut Client, job: &Job, status: &Status, snapshot: &ClusterSnapshot, plan: &Plan) -> Outcome {
+    if snapshot.quorum.is_none() {
         return Err(Failure::failed(Risk::NoController.to_string()));
     }
     match &job.task {
         Task::Decommission(nodes) => nodes
             .iter()
             .filter(|id| !status.decommissioned.contains(id))
-            .try_for_each(|id| require_node(picture, *id))?,
+            .try_for_each(|id| require_node(snapshot, *id))?,
         Task::ReplicationFactor(topic, _) => {
-            let names = picture.topics.iter().map(|it| it.topic.name.as_str());
+            let names = snapshot.topics.iter().map(|it| it.topic.name.as_str());
             if names.clone().all(|name| name != topic) {
                 return Err(Failure::not_found(format!("topic `{topic}` does not exist")).did_you_mean(topic, names));
             }
@@ -201,7 +201,7 @@ fn check(client: &mut Client, job: &Job, status: &Status, picture: &Picture, pla
         Some(other) if !job.task.may_replace(&other.task) => {
             return Err(Failure::failed(format!("the job `{}` is running", other.task)).hint(SEE_MOVES));
         }
-        None if picture.topics.iter().any(|topic| !topic.moving.is_empty()) => {
+        None if snapshot.topics.iter().any(|topic| !topic.moving.is_empty()) => {
             return Err(Failure::failed("other reassignments are in progress").hint(SEE_MOVES));
         }
         _ => {}
@@ -214,22 +214,22 @@ fn check(client: &mut Client, job: &Job, status: &Status, picture: &Picture, pla
     if let Some(obstacle) = plan.refusal.as_ref().or(plan.shortfall.as_ref().filter(is_futile)) {
         return Err(Failure::failed(obstacle.to_string()));
     }
-    check_remaining_nodes(client, job.task.leaving(), status, picture)
+    check_remaining_nodes(client, job.task.leaving(), status, snapshot)
 }
 
-fn check_remaining_nodes(client: &mut Client, leaving: &[i32], status: &Status, picture: &Picture) -> Outcome {
+fn check_remaining_nodes(client: &mut Client, leaving: &[i32], status: &Status, snapshot: &ClusterSnapshot) -> Outcome {
     let refused = |why: &str| Failure::failed(format!("cannot decommission node {}: {why}", joined(leaving, ",")));
     if status.brokers.iter().all(|(id, state)| leaving.contains(id) || *state >= balancing::State::Leaving) {
         return Err(refused("no broker would remain"));
     }
-    if !picture.voters().any(|id| leaving.contains(&id)) {
+    if !snapshot.voters().any(|id| leaving.contains(&id)) {
         return Ok(());
     }
 
-    if let Some(risk) = picture.risk_of_retiring(leaving) {
+    if let Some(risk) = snapshot.risk_of_retiring(leaving) {
         return Err(refused(&risk.to_string()).hint("start or add a controller first"));
     }
-    let address = client.home()?.address().clone();
+    let address = client.bootstrap_connection()?.address().clone();
     if client.hello(&address)?.finalized.get("kraft.version").is_none_or(|level| *level == 0) {
         return Err(refused("the voters are static")
             .hint("with all controllers running: ringlog kafka-features upgrade --feature kraft.version=1"));

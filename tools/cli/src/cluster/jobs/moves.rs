@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::cluster::{POLL, joined, with_retries};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
-use crate::options::{ClusterArgs, Output, print_json, signs};
+use crate::options::{ClusterArgs, Output, print_json, progress_mode};
 use crate::progress::{Progress, bytes, counted};
 use crate::table::Table;
 use clap::Args;
@@ -113,10 +113,10 @@ impl Tracker {
     }
 
     fn wait(&mut self, client: &mut Client, io: &Io<'_>, is_over: impl Fn(&Tracker) -> bool) -> Outcome {
-        let progress = Progress::begin(signs(io), "");
+        let progress = Progress::begin(progress_mode(io), "");
         while !is_over(self) {
             let obstacle = self.status.obstacle.as_ref().map(|obstacle| format!("; waiting: {obstacle}"));
-            progress.say(format!("{}{}", self.line(), obstacle.unwrap_or_default()));
+            progress.set_message(format!("{}{}", self.line(), obstacle.unwrap_or_default()));
             std::thread::sleep(POLL);
             self.sample(client)?;
         }

@@ -7,7 +7,7 @@ use crate::options::{Output, print_json};
 use crate::progress::{bytes, counted};
 use crate::table::Table;
 use client::admin::balancing::{Job, Move, Plan};
-use client::admin::health::Picture;
+use client::admin::health::ClusterSnapshot;
 use client::text::duration;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -46,10 +46,10 @@ impl<'a> Report<'a> {
     }
 
     /// Adds the plan's effect on each node.
-    pub(super) fn of_cluster(mut self, picture: &Picture) -> Self {
+    pub(super) fn of_cluster(mut self, snapshot: &ClusterSnapshot) -> Self {
         self.loads
-            .extend(picture.nodes.iter().filter(|(_, node)| node.is_broker).map(|(id, _)| (*id, Load::default())));
-        for topic in &picture.topics {
+            .extend(snapshot.nodes.iter().filter(|(_, node)| node.is_broker).map(|(id, _)| (*id, Load::default())));
+        for topic in &snapshot.topics {
             for partition in &topic.topic.partitions {
                 let target = topic.moving.get(&partition.index).map(|moving| moving.target());
                 self.count(&partition.replicas, 0, 1);
@@ -69,7 +69,7 @@ impl<'a> Report<'a> {
         }
 
         let (leaving, staying): (Vec<i32>, Vec<i32>) =
-            picture.voters().partition(|id| self.job.task.leaving().contains(id));
+            snapshot.voters().partition(|id| self.job.task.leaving().contains(id));
         self.voters = (!leaving.is_empty()).then_some(staying);
         self
     }

@@ -242,10 +242,10 @@ fn change_throttles(client: &mut Client, changes: &throttle::Changes, io: &mut I
 
 fn report_refused(head: &str, refused: Refused, io: &mut Io<'_>) -> Outcome {
     if !refused.is_empty() {
-        let lines = refused.iter().map(|(partition, error)| format!("{partition}: {}", error.words()));
+        let lines = refused.iter().map(|(partition, error)| format!("{partition}: {}", error.broker_message()));
         writeln!(io.out, "{head}\n{}", joined(lines, "\n"))?;
     }
-    failure::all(refused.into_values().map(Failure::from).collect()).map_err(Failure::already_said)
+    failure::all(refused.into_values().map(Failure::from).collect()).map_err(Failure::without_message)
 }
 
 fn assignment(cluster: &Cluster) -> Assignment {

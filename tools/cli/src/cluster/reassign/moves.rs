@@ -3,13 +3,13 @@
 use super::plan::{DirsByReplica, Replica};
 use crate::client::{Client, Error};
 use crate::cluster::TopicPartition;
-use client::admin::topics::read::Moving;
+use client::admin::topics::read::OngoingReassignment;
 use client::admin::{log_dirs, reassignments};
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
 
 /// The partition reassignments in progress.
-pub(super) type Ongoing = BTreeMap<TopicPartition, Moving>;
+pub(super) type Ongoing = BTreeMap<TopicPartition, OngoingReassignment>;
 
 /// The log directories of current replicas, and those of future replicas, which are still being copied.
 #[derive(Debug, Default)]

@@ -93,12 +93,12 @@ fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
 mod tests {
     use super::*;
     use crate::cluster::TopicPartition;
-    use client::admin::topics::read::Moving;
+    use client::admin::topics::read::OngoingReassignment;
 
     #[test]
     fn moves_under_way_stay_throttled_and_send_from_their_old_replicas() {
         let at = |index| TopicPartition::new("t", index);
-        let moving = Moving { replicas: vec![2, 1], adding: vec![2], removing: vec![1] };
+        let moving = OngoingReassignment { replicas: vec![2, 1], adding: vec![2], removing: vec![1] };
         let ongoing = Ongoing::from([(at(0), moving.clone()), (at(1), moving)]);
         let current = Assignment::from([(at(1), vec![2, 1]), (at(2), vec![1, 2])]);
         let wanted = Assignment::from([(at(1), vec![3]), (at(2), vec![2, 4])]);

@@ -12,7 +12,7 @@ use crate::progress::counted;
 use crate::table::Table;
 use crate::watch::WatchArgs;
 use clap::Args;
-use client::admin::health::{Finding, Picture, Seat, Status};
+use client::admin::health::{ClusterSnapshot, Finding, QuorumRole, Status};
 use client::admin::{balancing, health, json, tiers};
 
 /// The most partitions that are listed without `--all`.
@@ -45,19 +45,19 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
     let mut is_healthy = true;
     args.watch.run(args.output == Output::Json, io, |io| {
         let status = health::status(&mut client)?;
-        let picture = &status.picture;
-        let findings = picture.findings();
+        let snapshot = &status.picture;
+        let findings = snapshot.findings();
         is_healthy = findings.is_empty() && status.problems().is_empty();
         match args.output {
             Output::Json => print_json(io, &json::status(&status)),
             Output::Table => {
                 print_nodes(&status, io)?;
-                print_operations(&mut client, picture, io)?;
-                if let Some(line) = schema_registry::line(&mut client, picture) {
+                print_operations(&mut client, snapshot, io)?;
+                if let Some(line) = schema_registry::line(&mut client, snapshot) {
                     writeln!(io.out, "{line}")?;
                 }
-                warn_of_unreplicated_internal_topics(picture, io);
-                print_partitions(picture, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
+                warn_of_unreplicated_internal_topics(snapshot, io);
+                print_partitions(snapshot, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
             }
         }
     })?;
@@ -65,25 +65,25 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
 }
 
 fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {
-    let picture = &status.picture;
-    let controller = picture.quorum.as_ref().map_or_else(
+    let snapshot = &status.picture;
+    let controller = snapshot.quorum.as_ref().map_or_else(
         || "no controller".to_owned(),
         |quorum| format!("node {} is the controller, in epoch {}", quorum.leader.replica_id, quorum.epoch),
     );
-    writeln!(io.out, "cluster {}: {controller}\n", picture.cluster_id)?;
+    writeln!(io.out, "cluster {}: {controller}\n", snapshot.cluster_id)?;
     let mut table = Table::new(&[
         "NODE", "ADDRESS", "RACK", "ROLES", "STATE", "QUORUM", "LAG", "LEADS", "REPLICAS", "VERSION", "COMMIT",
     ]);
-    for (id, node) in &picture.nodes {
-        let (leads, replicas) = picture.load(*id);
+    for (id, node) in &snapshot.nodes {
+        let (leads, replicas) = snapshot.load(*id);
         let build = status.builds.get(id);
         table.row(vec![
             id.to_string(),
             cell(&node.address),
             cell(&node.rack),
             cell(node.roles()),
-            picture.ailment(node).map_or("up", |(word, _)| word).to_owned(),
-            cell(node.seat.map(Seat::name)),
+            snapshot.node_problem(node).map_or("up", |(word, _)| word).to_owned(),
+            cell(node.seat.map(QuorumRole::name)),
             cell(node.lag),
             leads.to_string(),
             replicas.to_string(),
@@ -109,26 +109,26 @@ fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {
 
 /// Prints the nodes that are in maintenance or decommissioned, which explains why they have no leaderships or replicas.
 /// Neither state makes the cluster unhealthy.
-fn print_operations(client: &mut Client, picture: &Picture, io: &mut Io<'_>) -> Outcome {
-    let mut serving = picture.nodes.iter().filter(|(_, it)| it.is_broker && picture.ailment(it).is_none());
+fn print_operations(client: &mut Client, snapshot: &ClusterSnapshot, io: &mut Io<'_>) -> Outcome {
+    let mut serving = snapshot.nodes.iter().filter(|(_, it)| it.is_broker && snapshot.node_problem(it).is_none());
     let Some((&broker, _)) = serving.next() else { return Ok(()) };
 
     let (maintenance, decommissioned) = balancing::withdrawn_nodes(client, broker);
     for id in maintenance {
         writeln!(io.out, "node {id} is in maintenance until `ringlog cluster maintenance off {id}`")?;
     }
-    for id in decommissioned.iter().filter(|id| picture.nodes.contains_key(id)) {
+    for id in decommissioned.iter().filter(|id| snapshot.nodes.contains_key(id)) {
         writeln!(io.out, "node {id} is decommissioned")?;
     }
     Ok(())
 }
 
 /// Kafka's sample configuration gives internal topics replication factor 1, which they keep when the cluster grows.
-fn warn_of_unreplicated_internal_topics(picture: &Picture, io: &mut Io<'_>) {
-    if picture.nodes.values().filter(|node| node.is_broker).count() < 3 {
+fn warn_of_unreplicated_internal_topics(snapshot: &ClusterSnapshot, io: &mut Io<'_>) {
+    if snapshot.nodes.values().filter(|node| node.is_broker).count() < 3 {
         return;
     }
-    for topic in picture.topics.iter().map(|it| &it.topic) {
+    for topic in snapshot.topics.iter().map(|it| &it.topic) {
         if topic.is_internal && topic.partitions.iter().any(|partition| partition.replicas.len() == 1) {
             let name = &topic.name;
             io.notice(format!(
@@ -138,11 +138,11 @@ fn warn_of_unreplicated_internal_topics(picture: &Picture, io: &mut Io<'_>) {
     }
 }
 
-fn print_partitions(picture: &Picture, findings: &[Finding<'_>], shown: usize, io: &mut Io<'_>) -> Outcome {
+fn print_partitions(snapshot: &ClusterSnapshot, findings: &[Finding<'_>], shown: usize, io: &mut Io<'_>) -> Outcome {
     let all = format!(
         "{}, {}",
-        counted(picture.topics.len() as u64, "topic"),
-        counted(picture.partitions().count() as u64, "partition")
+        counted(snapshot.topics.len() as u64, "topic"),
+        counted(snapshot.partitions().count() as u64, "partition")
     );
     if findings.is_empty() {
         return Ok(writeln!(io.out, "{all}: none offline or under-replicated")?);

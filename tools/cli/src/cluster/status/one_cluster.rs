@@ -12,7 +12,8 @@ pub(super) fn check(settings: &Settings) -> Outcome {
     }
 
     let settings = Settings { request_timeout: settings.connect_timeout, ..settings.clone() };
-    let describe = |mut client: Client| Some((client.home().ok()?.address().clone(), client.nodes().ok()?));
+    let describe =
+        |mut client: Client| Some((client.bootstrap_connection().ok()?.address().clone(), client.nodes().ok()?));
     let views: Vec<(Address, Nodes)> = Client::connect_each(&settings).iter().flatten().filter_map(describe).collect();
     if views.iter().all(|(_, one)| views.iter().all(|(_, other)| !are_separate(one, other))) {
         return Ok(());

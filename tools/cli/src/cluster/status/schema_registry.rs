@@ -2,7 +2,7 @@
 
 use client::Client;
 use client::admin::configs::resource::{Kind, Resource};
-use client::admin::health::Picture;
+use client::admin::health::ClusterSnapshot;
 use client::conditional::MARKER_SETTING;
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ const LISTENER_SETTING: &str = "schema.registry.listener";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `None` before the first schema is registered, and if only another registry uses the topic.
-pub(super) fn line(client: &mut Client, picture: &Picture) -> Option<String> {
-    picture.topics.iter().find(|it| it.topic.name == TOPIC)?;
-    let serving = picture.nodes.iter().filter(|(_, it)| it.is_broker && picture.ailment(it).is_none());
+pub(super) fn line(client: &mut Client, snapshot: &ClusterSnapshot) -> Option<String> {
+    snapshot.topics.iter().find(|it| it.topic.name == TOPIC)?;
+    let serving = snapshot.nodes.iter().filter(|(_, it)| it.is_broker && snapshot.node_problem(it).is_none());
     let brokers = Vec::from_iter(serving.map(|(id, _)| *id));
 
     let marker = Resource::new(Kind::Topics, TOPIC).value_on(client, *brokers.first()?, MARKER_SETTING, TIMEOUT);

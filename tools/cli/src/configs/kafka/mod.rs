@@ -13,7 +13,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::java;
 use args::Entity;
-use client::admin::configs::resource::{self, Change, Entry, Kind, Resource, Strange};
+use client::admin::configs::resource::{self, Change, Entry, Kind, Resource, UnknownConfig};
 use client::text::escaped;
 
 /// Runs the tool.
@@ -113,9 +113,9 @@ fn alter(client: &mut Client, resource: &Resource, changes: &[Change], io: &mut 
     if resource.kind == Kind::BrokerLoggers {
         check_loggers(client, resource, changes)?;
     }
-    let strange = resource.strange(client, changes)?;
+    let strange = resource.unknown_configs(client, changes)?;
     client::admin::configs::alter(client, resource, changes, false)?;
-    for Strange { name, nearest } in strange {
+    for UnknownConfig { name, nearest } in strange {
         let nearest = nearest.map_or_else(String::new, |nearest| format!("; did you mean `{nearest}`?"));
         io.notice(format_args!("brokers have no setting `{name}`: it is stored but has no effect{nearest}"));
     }

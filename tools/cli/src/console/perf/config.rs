@@ -33,7 +33,7 @@ pub(super) fn load(
     let keys = Keys::new(file, properties, &mut settings, &known, io)?;
     match (&cluster.bootstrap_server, keys.text(BOOTSTRAP)) {
         (None, Some(list)) => {
-            settings.lead_to(list).map_err(|error| Failure::usage(format!("{BOOTSTRAP}: {error}")))?
+            settings.set_bootstrap(list).map_err(|error| Failure::usage(format!("{BOOTSTRAP}: {error}")))?
         }
         (None, None) if std::env::var_os(BOOTSTRAP_VARIABLE).is_none() => return Err(missing("--bootstrap-server")),
         _ => {}

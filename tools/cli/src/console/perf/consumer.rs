@@ -8,7 +8,7 @@ use super::stats::{self, MIB, per_second};
 use crate::client::{Client, FetchLimits};
 use crate::console::interrupt::Interrupt;
 use crate::console::keys::{Keys, note_aliases};
-use crate::console::{Consumed, consumer_keys};
+use crate::console::{ConsumerRecord, consumer_keys};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::KafkaArgs;
@@ -97,7 +97,7 @@ pub fn run(args: &ConsumerPerfArgs, io: &mut Io<'_>) -> Outcome {
     let interrupt = Interrupt::watch();
     args.notices(io);
 
-    let mut cluster = args.cluster.or_older("--broker-list", args.broker_list.as_deref(), io);
+    let mut cluster = args.cluster.or_deprecated_alias("--broker-list", args.broker_list.as_deref(), io);
     cluster.command_config = cluster.command_config.or(args.consumer_config.clone());
     let known = config::except(consumer_keys::KNOWN, SET_BY_OPTIONS);
     let (settings, keys) = config::load(&cluster, &args.command_property, &known, "perf-consumer-client", io)?;
@@ -225,7 +225,7 @@ struct Meter<'a, 'io> {
 }
 
 impl Sink for Meter<'_, '_> {
-    fn take(&mut self, record: &Consumed<'_>) -> Result<bool, Failure> {
+    fn take(&mut self, record: &ConsumerRecord<'_>) -> Result<bool, Failure> {
         self.totals.records += 1;
         self.totals.bytes +=
             record.key.as_deref().map_or(0, <[u8]>::len) + record.value.as_deref().map_or(0, <[u8]>::len);

@@ -7,7 +7,7 @@ use super::config::{self, missing, non_negative, positive};
 use super::payload::Random;
 use super::sender::{WAIT_MAX, check};
 use super::stats::Stats;
-use crate::client::{At, Client, Cluster, Error, FetchFrom, FetchLimits, Fetched, Isolation, Topics};
+use crate::client::{Client, Cluster, Error, FetchFrom, FetchLimits, Fetched, Isolation, OffsetSpec, Topics};
 use crate::console::interrupt::Interrupt;
 use crate::console::{each_record, kafka_producer, numbers};
 use crate::exit::Exit;
@@ -17,7 +17,7 @@ use crate::options::KafkaArgs;
 use clap::Args;
 use client::admin::topics::change::{self, NewTopic};
 use client::producer::{Producer, ProducerSettings};
-use client::record::Typed;
+use client::record::ProducerRecord;
 use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
@@ -138,7 +138,7 @@ impl EndToEndArgs {
         Ok(args)
     }
 
-    fn record(&self, settings: &ProducerSettings) -> Result<Typed<'static>, Failure> {
+    fn record(&self, settings: &ProducerSettings) -> Result<ProducerRecord<'static>, Failure> {
         let value_size = self.record_size.ok_or_else(|| missing("--record-size"))?;
         let header_value_size = u64::try_from(self.record_header_size).ok();
         // A header's two lengths take a byte each, even if it is empty.
@@ -148,7 +148,7 @@ impl EndToEndArgs {
 
         let bytes = |size: u64| Cow::Owned(vec![b'A'; size as usize]);
         let header = |_| ("A".repeat(self.record_header_key_size as usize).into(), header_value_size.map(bytes));
-        Ok(Typed {
+        Ok(ProducerRecord {
             key: (self.record_key_size > 0).then(|| bytes(self.record_key_size)),
             value: Some(bytes(value_size)),
             headers: (0..self.num_headers).map(header).collect(),
@@ -188,7 +188,8 @@ struct Tail<'a> {
 impl<'a> Tail<'a> {
     fn new(mut client: Client, topic: &'a str) -> Result<Self, Error> {
         let cluster = client.metadata(Topics::Named(&[topic]))?;
-        let ends: Vec<_> = cluster.require(topic)?.partitions.iter().map(|it| (topic, it.index, At::Latest)).collect();
+        let ends: Vec<_> =
+            cluster.require(topic)?.partitions.iter().map(|it| (topic, it.index, OffsetSpec::Latest)).collect();
         let rows = client.list_offsets(&cluster, &ends, Isolation::ReadUncommitted)?;
 
         let mut tail = Tail { client, topic, cluster: Some(cluster), offsets: Vec::new() };
@@ -199,7 +200,7 @@ impl<'a> Tail<'a> {
     }
 
     /// Waits for the partition's next record, and fails unless it is `sent` and the only one.
-    fn expect(&mut self, partition: i32, sent: &Typed<'_>) -> Outcome {
+    fn expect(&mut self, partition: i32, sent: &ProducerRecord<'_>) -> Outcome {
         let (topic, begin) = (self.topic, Instant::now());
         while begin.elapsed() < FETCH_TIMEOUT {
             let Some(fetched) = self.fetch(partition)? else { continue };

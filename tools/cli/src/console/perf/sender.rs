@@ -6,7 +6,7 @@ use crate::console::interrupt::Interrupt;
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use client::producer::{Decision, Producer};
-use client::record::Typed;
+use client::record::ProducerRecord;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -122,7 +122,9 @@ impl Sender<'_, '_> {
             self.wait(WAIT_MAX)?;
         }
 
-        if let Some(partition) = self.producer.place(&Typed { value: Some(value.into()), ..Typed::default() }, None) {
+        if let Some(partition) =
+            self.producer.place(&ProducerRecord { value: Some(value.into()), ..ProducerRecord::default() }, None)
+        {
             let partition = partition as usize;
             self.pending.resize_with(self.pending.len().max(partition + 1), VecDeque::new);
             self.pending[partition].push_back(Pending {

@@ -77,7 +77,7 @@ impl Stop {
                     type_name(kind),
                     escaped(message)
                 )?;
-                Err(failure.already_said())
+                Err(failure.without_message())
             }
         }
     }
@@ -85,7 +85,7 @@ impl Stop {
 
 /// Fails with the exit code of a failure that standard output has reported.
 pub(super) fn reported(failure: Option<Failure>) -> Result<(), Stop> {
-    failure.map_or(Ok(()), |failure| Err(Stop::Other(failure.already_said())))
+    failure.map_or(Ok(()), |failure| Err(Stop::Other(failure.without_message())))
 }
 
 impl CommonArgs {

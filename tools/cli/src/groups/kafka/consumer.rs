@@ -99,7 +99,7 @@ fn validate_regex(pattern: &str, io: &mut Io<'_>) -> Outcome {
         Ok(_) => Ok(writeln!(io.out, "The regular expression `{pattern}` is valid.")?),
         Err(error) => {
             writeln!(io.out, "The regular expression `{pattern}` is invalid: {}.", regex_cause(&error))?;
-            Err(Failure::failed("").already_said())
+            Err(Failure::failed("").without_message())
         }
     }
 }

@@ -4,14 +4,14 @@
 use super::options::CommonArgs;
 use crate::failure::Failure;
 use crate::io::Io;
-use client::admin::groups::plan::Place;
+use client::admin::groups::plan::PartitionKey;
 use client::admin::groups::plan_file::PlanFile;
 use client::text::{escaped, joined};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// The offsets of each group.
-pub(super) type Plans = BTreeMap<String, BTreeMap<Place, i64>>;
+pub(super) type Plans = BTreeMap<String, BTreeMap<PartitionKey, i64>>;
 
 /// Reads the plans of the selected `groups`. Rows without a group belong to the only one that `args` names.
 pub(super) fn read(path: &Path, args: &CommonArgs, groups: &[String], io: &mut Io<'_>) -> Result<Plans, Failure> {

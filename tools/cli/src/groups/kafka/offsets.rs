@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::groups::print;
 use crate::io::Io;
 use crate::java;
-use client::admin::groups::plan::{Asked, Place};
+use client::admin::groups::plan::{PartitionKey, TopicSelection};
 use client::admin::groups::read::{Group, Kind};
 use client::admin::groups::reset::{self, Prepared, Scenario};
 use client::admin::groups::{any, change};
@@ -16,7 +16,7 @@ use client::text::escaped;
 use std::collections::BTreeMap;
 
 /// A group and its new offsets.
-pub(super) type NewOffsets = (String, Vec<(Place, i64)>);
+pub(super) type NewOffsets = (String, Vec<(PartitionKey, i64)>);
 
 /// An offset reset of several groups. For each, call [`admit`](Self::admit) and then [`apply`](Self::apply); last,
 /// [`finish`](Self::finish).
@@ -72,7 +72,7 @@ impl Reset {
     pub(super) fn apply(
         &mut self,
         name: &str,
-        topic_partitions: &[Place],
+        topic_partitions: &[PartitionKey],
         scenario: &Scenario,
         client: &mut Client,
         io: &mut Io<'_>,
@@ -106,10 +106,10 @@ impl Reset {
 }
 
 /// `--delete-offsets` for a group with committed offsets.
-pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
+pub(super) fn delete(group: &str, parsed: &[TopicSelection], client: &mut Client, io: &mut Io<'_>) -> Result<(), Stop> {
     let names: Vec<&str> = parsed.iter().map(|(topic, _)| topic.as_str()).collect();
     let cluster = client.metadata(Topics::Named(&names))?;
-    let (mut topic_partitions, mut missing): (Vec<Place>, Vec<String>) = (Vec::new(), Vec::new());
+    let (mut topic_partitions, mut missing): (Vec<PartitionKey>, Vec<String>) = (Vec::new(), Vec::new());
     for (topic, partitions) in parsed {
         match (partitions, cluster.topic(topic)) {
             (Some(partitions), _) => {
@@ -134,9 +134,13 @@ pub(super) fn delete(group: &str, parsed: &[Asked], client: &mut Client, io: &mu
 
 /// Returns the offsets in the hash map order in which Kafka's tool prints them. It first prints a warning for each
 /// partition that has no record at or after the requested timestamp.
-fn in_order(topic_partitions: &[Place], prepared: &Prepared, io: &mut Io<'_>) -> std::io::Result<Vec<(Place, i64)>> {
+fn in_order(
+    topic_partitions: &[PartitionKey],
+    prepared: &Prepared,
+    io: &mut Io<'_>,
+) -> std::io::Result<Vec<(PartitionKey, i64)>> {
     let mut offsets: Vec<_> = prepared.offsets.iter().map(|(place, offset)| (place.clone(), *offset)).collect();
-    let at = |place: &Place| topic_partitions.iter().position(|other| other == place);
+    let at = |place: &PartitionKey| topic_partitions.iter().position(|other| other == place);
     client::sort::by_key(&mut offsets, |(place, _)| at(place));
     java::hash_order(&mut offsets, 16, |((topic, partition), _)| java::topic_partition_hash(topic, *partition));
     for ((topic, partition), _) in offsets.iter().filter(|(place, _)| prepared.without_record.contains(place)) {

@@ -185,7 +185,9 @@ impl ScenarioArgs {
         Ok(Some(match self {
             ScenarioArgs { to_offset: Some(offset), .. } => Scenario::Offset(*offset),
             ScenarioArgs { shift_by: Some(by), .. } => Scenario::ShiftBy(*by),
-            ScenarioArgs { to_datetime: Some(text), .. } => Scenario::Moment(time::moment(text).map_err(invalid)?),
+            ScenarioArgs { to_datetime: Some(text), .. } => {
+                Scenario::Moment(time::parse_timestamp(text).map_err(invalid)?)
+            }
             ScenarioArgs { by_duration: Some(text), .. } => Scenario::ago(text).map_err(invalid)?,
             ScenarioArgs { to_earliest: true, .. } => Scenario::Earliest,
             ScenarioArgs { to_latest: true, .. } => Scenario::Latest,

@@ -5,7 +5,7 @@ use crate::failure::{Failure, Outcome};
 use crate::io::Io;
 use crate::options::KafkaArgs;
 use clap::Args;
-use client::admin::topics::read::Trouble;
+use client::admin::topics::read::PartitionFilter;
 
 /// The options of `kafka-topics`.
 #[derive(Clone, Debug, Default, Args)]
@@ -169,12 +169,12 @@ impl TopicsArgs {
         Ok(())
     }
 
-    pub(super) fn troubles(&self) -> Vec<Trouble> {
+    pub(super) fn troubles(&self) -> Vec<PartitionFilter> {
         let given = [
-            (self.under_replicated_partitions, Trouble::UnderReplicated),
-            (self.unavailable_partitions, Trouble::Unavailable),
-            (self.under_min_isr_partitions, Trouble::UnderMinIsr),
-            (self.at_min_isr_partitions, Trouble::AtMinIsr),
+            (self.under_replicated_partitions, PartitionFilter::UnderReplicated),
+            (self.unavailable_partitions, PartitionFilter::Unavailable),
+            (self.under_min_isr_partitions, PartitionFilter::UnderMinIsr),
+            (self.at_min_isr_partitions, PartitionFilter::AtMinIsr),
         ];
         given.into_iter().filter(|(is_given, _)| *is_given).map(|(_, trouble)| trouble).collect()
     }

@@ -28,7 +28,11 @@ enum Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        if error.code().is_some() { Stop::Printed(error.words(), error.into()) } else { Stop::Other(error.into()) }
+        if error.code().is_some() {
+            Stop::Printed(error.broker_message(), error.into())
+        } else {
+            Stop::Other(error.into())
+        }
     }
 }
 
@@ -69,7 +73,7 @@ pub fn run(args: &TopicsArgs, io: &mut Io<'_>) -> Outcome {
         Stop::Other(failure) => Err(failure),
         Stop::Printed(message, failure) => {
             writeln!(io.out, "Error while executing topic command : {message}")?;
-            Err(failure.already_said())
+            Err(failure.without_message())
         }
     })
 }
@@ -191,7 +195,7 @@ fn described(
         java::hash_order(&mut names, capacity, |name| java::string_hash(name));
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let per_response = args.partition_size_limit_per_response.unwrap_or(read::PARTITIONS_PER_ANSWER);
+    let per_response = args.partition_size_limit_per_response.unwrap_or(read::PARTITIONS_PER_PAGE);
     Ok(read::by_name(client, &names, per_response)?)
 }
 

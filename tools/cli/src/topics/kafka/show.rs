@@ -71,7 +71,7 @@ mod tests {
     use super::*;
     use crate::client::Topic;
     use client::admin::configs::resource::Entry;
-    use client::admin::topics::read::{Elr, Moving};
+    use client::admin::topics::read::{Elr, OngoingReassignment};
     use std::collections::BTreeMap;
 
     fn setting(name: &str, value: &str, source: Source) -> Entry {
@@ -94,7 +94,10 @@ mod tests {
                 setting("segment.ms", "1", Source::DEFAULT),
                 setting("cleanup.policy", "compact", Source::TOPIC),
             ],
-            moving: BTreeMap::from([(1, Moving { replicas: vec![1, 2], adding: vec![2], removing: vec![] })]),
+            moving: BTreeMap::from([(
+                1,
+                OngoingReassignment { replicas: vec![1, 2], adding: vec![2], removing: vec![] },
+            )]),
         }
     }
 

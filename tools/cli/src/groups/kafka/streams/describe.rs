@@ -1,6 +1,6 @@
 //! `kafka-streams-groups --describe`.
 
-use crate::client::{At, Client, Isolation, Topics};
+use crate::client::{Client, Isolation, OffsetSpec, Topics};
 use crate::groups::kafka::common::Stop;
 use crate::groups::kafka::options::CommonArgs;
 use crate::groups::table::Width::{AtLeast, Fixed, Unpadded};
@@ -100,7 +100,7 @@ fn print_offsets(group: &Group, args: &CommonArgs, client: &mut Client, io: &mut
 
     let cluster = client.metadata(Topics::All)?;
     let wanted = Vec::from_iter(topic_partitions.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
-    let starts = client.offsets(&cluster, &wanted, At::Earliest, Isolation::ReadUncommitted)?;
+    let starts = client.offsets(&cluster, &wanted, OffsetSpec::Earliest, Isolation::ReadUncommitted)?;
 
     let columns = [
         ("GROUP", AtLeast(15)),

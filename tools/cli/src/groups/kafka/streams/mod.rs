@@ -14,7 +14,7 @@ use crate::groups::print;
 use crate::groups::table::{self, Width::Fixed};
 use crate::io::Io;
 use clap::Args;
-use client::admin::groups::plan::{self, Place};
+use client::admin::groups::plan::{self, PartitionKey};
 use client::admin::groups::read::{self, Kind};
 use client::admin::groups::streams::{self, StreamsGroup};
 use client::admin::groups::{if_found, reset};
@@ -208,7 +208,7 @@ fn delete_offsets(args: &StreamsGroupsArgs, client: &mut Client, io: &mut Io<'_>
 }
 
 /// The partitions of source topics that have a committed offset.
-fn input_partitions(client: &mut Client, name: &str) -> Result<Vec<Place>, Stop> {
+fn input_partitions(client: &mut Client, name: &str) -> Result<Vec<PartitionKey>, Stop> {
     let group = streams::describe(client, name).map_err(|error| match Stop::describing(client, name, error) {
         Stop::Printed(cause, failure) => {
             Stop::Printed(format!("java.util.concurrent.ExecutionException: {cause}"), failure)

@@ -24,40 +24,40 @@ struct Options {
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Goes on with the seeds behind it for so many minutes, on all cores.
+    /// Runs consecutive seeds for this many minutes, on all cores.
     #[arg(long)]
     minutes: Option<f64>,
-    /// Runs so many seeds, on all cores. Only --minutes cuts them short.
+    /// Runs this many seeds, on all cores. Only --minutes ends the campaign earlier.
     #[arg(long)]
     seeds: Option<u64>,
-    /// Threads for a campaign and --planted; all cores if nothing is said.
+    /// Threads for a campaign and --planted; one per core by default.
     #[arg(long)]
     threads: Option<usize>,
     /// Runs each seed of a campaign twice and compares.
     #[arg(long)]
     twice: bool,
-    /// One shard's logs by themselves instead of the whole node (for one seed).
+    /// Simulates only one shard's logs instead of the whole node (for one seed).
     #[arg(long)]
     logs: bool,
     /// A cluster of several nodes instead of one node.
     #[arg(long, conflicts_with = "logs")]
     nodes: bool,
-    /// Of the seeds of a campaign, only those with so many nodes: 3 or 5.
+    /// Runs only the seeds with this many nodes: 3 or 5.
     #[arg(long, value_name = "NODES", requires_all = ["nodes", "campaign"])]
     size: Option<usize>,
-    /// Garbles what the nodes send each other; only a panic or a node that spins is a finding.
+    /// Corrupts the traffic between nodes; only a panic or a busy loop is a failure.
     #[arg(long, requires = "nodes")]
     garbled: bool,
-    /// Two clusters, of which one follows the other over a line that is cut while both live.
+    /// Two clusters, of which one follows the other over a WAN link that fails while both run.
     #[arg(long, requires = "nodes", conflicts_with_all = ["garbled", "size"])]
     regions: bool,
     /// Gives every seed tiered topics and a faulty bucket. Otherwise a quarter of the seeds from 5000000 on have them.
     #[arg(long, conflicts_with_all = ["logs", "garbled", "regions"])]
     tiered: bool,
-    /// The features of the seed, in place of its own, e.g. --only kill,reassignments.
+    /// Replaces the seed's features, e.g. --only kill,reassignments.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", conflicts_with = "campaign")]
     only: Vec<Feature>,
-    /// What the nodes of a seed of --nodes reach each other over, in place of its own choice.
+    /// Overrides the transport between the nodes of a --nodes seed.
     #[arg(long, requires = "nodes", conflicts_with = "campaign")]
     links: Option<Links>,
     /// Writes what a campaign ran as lines of seed and trace hash. Two such files are equal when a change kept
@@ -67,7 +67,7 @@ struct Options {
     /// Adds features to the seed, e.g. --with quic,bad-datagrams.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", conflicts_with = "campaign")]
     with: Vec<Feature>,
-    /// Leaves features of the seed out, e.g. --without kill,slow-disk.
+    /// Removes features from the seed, e.g. --without kill,slow-disk.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE")]
     without: Vec<Feature>,
     /// Virtual seconds until the faults stop.
@@ -82,7 +82,7 @@ struct Options {
     /// Prints the faults and the nodes' logs.
     #[arg(long)]
     trace: bool,
-    /// Takes away from a failing seed what it does not need to fail.
+    /// Minimizes a failing seed's plan.
     #[arg(long)]
     shrink: bool,
     /// Plants each known bug and shows that it is caught; a name, or a part of one, plants only those. Needs a build

@@ -67,7 +67,7 @@ complete -F @FUNCTION@ @COMMANDS@
 "#;
 
 const ZSH: &str = r#"#compdef @COMMANDS@
-# Completes @COMMANDS@ with what ringlog says; put this file into a folder of $fpath.
+# Completes @COMMANDS@ with what ringlog says; put this file into a directory of $fpath.
 @FUNCTION@() {
     local line word
     local -a known settings

@@ -22,7 +22,7 @@ pub const BOOTSTRAP_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 /// options that a command declares afterwards.
 const HEADING: &str = "Cluster";
 
-/// Where the cluster is, for our own commands.
+/// The connection options of Ringlog's commands.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ClusterArgs {
     /// Bootstrap servers; quic://HOST:PORT goes over QUIC [default: $KAFKA_BOOTSTRAP_SERVERS, else 127.0.0.1:9092].
@@ -36,7 +36,7 @@ pub struct ClusterArgs {
     pub connect_timeout: Option<u64>,
 }
 
-/// Where the cluster is, for the tools with Kafka's names.
+/// The connection options of Kafka's tools.
 #[derive(Clone, Debug, Default, Args)]
 pub struct KafkaArgs {
     /// Bootstrap servers; required unless $KAFKA_BOOTSTRAP_SERVERS names them.
@@ -56,10 +56,10 @@ pub struct KafkaArgs {
     pub version: bool,
 }
 
-/// Where the cluster is, for those of Kafka's tools that can do without a broker.
+/// The connection options of the Kafka tools that can also connect to a controller.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ControllerArgs {
-    /// What the other tools have too.
+    /// The options that all of Kafka's tools share.
     #[command(flatten)]
     pub common: KafkaArgs,
     /// Addresses of controllers' listeners, instead of --bootstrap-server.
@@ -67,7 +67,7 @@ pub struct ControllerArgs {
     pub bootstrap_controller: Option<String>,
 }
 
-/// How a read is printed.
+/// The output format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
     /// Human-readable table.

@@ -9,7 +9,7 @@ use clap::Args;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-/// How often to look.
+/// The refresh interval.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct WatchArgs {
     /// Refresh at this interval (default 2s) until Ctrl-C; a bare number is seconds.

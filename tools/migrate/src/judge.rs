@@ -147,7 +147,7 @@ fn broker_blockers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
         inventory.folders.iter().filter(|(id, ..)| is_kafka(id)).filter_map(|(id, path, free)| match *free {
             None => Some(
                 Failure::failed(format!("{path} of broker {id} has failed"))
-                    .hint("mend it, or take it out of log.dirs, under Kafka"),
+                    .hint("repair it or remove it from log.dirs while the node still runs Kafka"),
             ),
             Some(free) if free < FREE_BYTES_MIN => Some(
                 Failure::failed(format!("{path} of broker {id} has {} free", bytes(free.unsigned_abs())))

@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 /// The minimum interval between two surveys of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Which cluster, and which of its nodes.
+/// Selects a cluster and one of its nodes.
 #[derive(Debug, Args)]
 pub struct NodeArgs {
     /// A node's server.properties. Without -b, connects with that node's addresses and its TLS and SASL settings.
@@ -48,12 +48,12 @@ pub struct NodeArgs {
     options: Vec<OsString>,
 }
 
-/// How a step is taken.
+/// The options of a migration step.
 #[derive(Debug, Args)]
 pub struct StepArgs {
     #[command(flatten)]
     node_args: NodeArgs,
-    /// A shell command that stops what runs now, such as 'systemctl stop kafka' [default: SIGTERM].
+    /// A shell command that stops the running server, such as 'systemctl stop kafka' [default: SIGTERM].
     #[arg(long, value_name = "COMMAND")]
     stop: Option<String>,
     /// A shell command that starts its successor and returns [default for Ringlog: in the background, with a log in $LOG_DIR or ./logs].
@@ -97,7 +97,7 @@ impl NodeArgs {
             if self.cluster.bootstrap_server.is_none() {
                 let (addresses, way) = local.server.way_to_brokers().ok_or_else(|| {
                     Failure::usage(
-                        "this node is only a controller, and knows no broker at the listener that its file names",
+                        "this node is only a controller, and knows no broker with the listener that its server.properties names",
                     )
                     .hint("add -b HOST:PORT of a broker, and --command-config if that needs authentication")
                 })?;

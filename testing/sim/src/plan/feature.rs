@@ -75,7 +75,7 @@ pub enum Feature {
     Commits,
     /// Transactions of both protocols, with offsets in them.
     Transactions,
-    /// An authorizer, and a user who logs in and whose rights come and go.
+    /// An authorizer, and a SASL user whose ACLs are created and deleted.
     #[value(name = "rules")]
     Acls,
     /// Topics with retention by size or time.
@@ -90,31 +90,31 @@ pub enum Feature {
     Elections,
     /// Records are deleted by request.
     DeleteRecords,
-    /// Replicas are moved between the data folders of their nodes.
+    /// Replicas are moved between the log directories of their nodes.
     #[value(name = "folders")]
     LogDirMoves,
     /// Replicas outside the ISR are copied at a limited rate.
     Throttles,
     /// `min.insync.replicas` is altered.
     MinIsr,
-    /// A start has another number of shards.
+    /// A node restarts with a different number of shards.
     Resharding,
     /// A process is killed.
     Kill,
     /// A machine loses its power.
     PowerCut,
-    /// All machines do.
+    /// All machines lose power.
     Blackout,
     /// A clean stop.
     Restart,
     /// A node that has fallen behind returns just as a leader is killed, several times in a row.
     #[value(name = "relay")]
     SuccessiveKills,
-    /// A process stands still.
+    /// A process is suspended.
     Pause,
-    /// Nothing passes between some nodes and the others, or between a single node and a client.
+    /// A network partition between some nodes and the others, or between a single node and a client.
     Partitions,
-    /// A node cannot call others, which can call it, or the reverse; or one direction is seconds late.
+    /// A node cannot connect to others, which can connect to it, or the reverse; or one direction is seconds late.
     OneWay,
     /// Connections break, and packets are lost.
     Resets,

@@ -4,7 +4,7 @@ use crate::failure::Failure;
 use clap::Args;
 use security::acl::{CLUSTER, Operation, Resource};
 
-/// What rules are about. Each may be repeated; `*` stands for all of its kind.
+/// The resources of the ACLs. Each option may be repeated; `*` matches every resource of its type.
 #[derive(Clone, Debug, Default, Args)]
 pub(super) struct ResourceArgs {
     /// A topic; '*' for all.

@@ -95,7 +95,7 @@ const CSV_HEADING: &str = "With --input csv or json";
 const CSV_HELP: &str = "CSV: the first row names the columns. Each row below it is a record, and its value an object of
 its cells as text: {\"id\":\"7\",\"name\":\"Ann\"}. Two columns called key and value are the record's own.";
 
-/// What is to be written.
+/// The input to produce.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum InputForm {
     /// A record per line.
@@ -107,7 +107,7 @@ enum InputForm {
     Csv,
 }
 
-/// How records look.
+/// The record format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Form {
     /// One line per record.

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::time::Duration;
 
-/// What to look at, and what to let pass.
+/// The groups to evaluate, and the lag to tolerate.
 #[derive(Clone, Debug, Args)]
 pub(super) struct StatusArgs {
     /// The groups; all if none is named. May be repeated.

@@ -58,7 +58,7 @@ enum MirrorCommand {
     Cutover(cutover::CutoverArgs),
 }
 
-/// What is copied, from where to where.
+/// The source and target clusters, and what to mirror.
 #[derive(Clone, Debug, Args)]
 struct SidesArgs {
     /// Brokers of the cluster to copy from.

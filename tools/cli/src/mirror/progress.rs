@@ -19,7 +19,7 @@ use std::time::Duration;
 const FINGERPRINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The message for a partition whose source has diverged from the copy.
-pub(super) const DIVERGED: &str = "the source has lost or replaced records that the copy has, as after an unclean election. To copy it anew, delete the topic at the target";
+pub(super) const DIVERGED: &str = "the source has lost or replaced records that the copy has, as after an unclean election. To copy it again, delete the topic at the target";
 
 /// Fingerprints the record before each end offset, if there is one. A partition that cannot be read now is omitted.
 pub(super) fn fingerprints(
@@ -103,7 +103,7 @@ pub(super) fn stuck(sides: &mut Sides, snapshot: &Snapshot) -> Result<Vec<(Strin
         .map(|((topic, _), _)| topic.as_str())
         .collect();
     shorter.dedup();
-    let why = "the target has a topic of this name that is no copy, and shorter. A client may have made it. To copy it, delete it there";
+    let why = "the target has a topic of this name that is not a copy and is shorter. A client may have created it. To copy it, delete it there";
     let others =
         of(MirrorState::OtherSource).map(|pair| (pair.name(), MirrorState::OtherSource.problem().unwrap_or_default()));
     let all = shorter

@@ -47,7 +47,7 @@ impl MirrorState {
             MirrorState::Missing => Some("it has no copy yet"),
             MirrorState::Writable => Some("it takes records at the target, as it does after a cut-over"),
             MirrorState::OtherSource => Some(
-                "the copy is of another cluster's topic, or of one that was deleted and made again. To copy it anew, delete it at the target",
+                "the copy is of another cluster's topic, or of one that was deleted and recreated. To copy it again, delete it at the target",
             ),
         }
     }

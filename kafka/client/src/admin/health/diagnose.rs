@@ -297,7 +297,7 @@ impl ClusterSnapshot {
         match node.map(|node| self.symptom(node)) {
             None => format!("node {id} is not registered"),
             Some(Some((word, _))) => format!("node {id} is {word}"),
-            Some(None) if partition.offline.contains(&id) => format!("its folder on node {id} is out of service"),
+            Some(None) if partition.offline.contains(&id) => format!("its log directory on node {id} is offline"),
             Some(None) => format!("node {id} is behind"),
         }
     }

@@ -58,7 +58,7 @@ pub(super) struct CommonArgs {
     pub(super) execute: bool,
 }
 
-/// Where a reset goes.
+/// The target of an offset reset.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Offset reset options (exactly one)")]
 pub(super) struct ScenarioArgs {

@@ -67,7 +67,7 @@ complete -F @FUNCTION@ @COMMANDS@
 "#;
 
 const ZSH: &str = r#"#compdef @COMMANDS@
-# Completes @COMMANDS@ with what ringlog says; put this file into a folder of $fpath.
+# Completes @COMMANDS@ with what ringlog says; put this file into a directory of $fpath.
 @FUNCTION@() {
     local line word
     local -a known settings
@@ -128,7 +128,7 @@ pub fn run(args: &CompletionsArgs, program: &Command, io: &mut Io<'_>) -> Outcom
 
 fn unknown(tool: &str, program: &Command) -> Failure {
     let names: Vec<&str> =
-        program.get_subcommands().map(Command::get_name).filter(|name| applet::is_kafkas(name)).collect();
+        program.get_subcommands().map(Command::get_name).filter(|name| applet::is_kafka_tool(name)).collect();
     let failure = Failure::usage(format!("--tool {tool}: expected one of {}", names.join(", ")));
     failure.did_you_mean(tool, names)
 }

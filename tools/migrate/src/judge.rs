@@ -150,7 +150,7 @@ fn broker_blockers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
         inventory.folders.iter().filter(|(id, ..)| is_kafka(id)).filter_map(|(id, path, free)| match *free {
             None => Some(
                 Failure::failed(format!("{path} of broker {id} has failed"))
-                    .hint("mend it, or take it out of log.dirs, under Kafka"),
+                    .hint("repair it or remove it from log.dirs while the node still runs Kafka"),
             ),
             Some(free) if free < FREE_BYTES_MIN => Some(
                 Failure::failed(format!("{path} of broker {id} has {} free", bytes(free.unsigned_abs())))
@@ -272,7 +272,7 @@ pub(super) fn isr_composition(survey: &Survey) -> [usize; 3] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use client::{Address, Hello};
+    use client::{Address, NodeInfo};
 
     fn levels(pairs: &[(&str, i16)]) -> BTreeMap<String, i16> {
         pairs.iter().map(|(name, level)| ((*name).to_owned(), *level)).collect()
@@ -288,7 +288,7 @@ mod tests {
     fn kafka() -> Survey {
         let version = levels(&[(METADATA_VERSION, 30)]);
         let hello =
-            Hello { program: Program::Kafka, is_joining: false, supported: version.clone(), finalized: version };
+            NodeInfo { program: Program::Kafka, is_joining: false, supported: version.clone(), finalized: version };
         let node = |id: i32| Node {
             broker: (id > 1).then(|| Address::new("h", 1)),
             votes: id < 4,
@@ -303,7 +303,7 @@ mod tests {
         }
     }
 
-    fn hello(survey: &mut Survey, id: i32) -> &mut Hello {
+    fn hello(survey: &mut Survey, id: i32) -> &mut NodeInfo {
         survey.nodes.get_mut(&id).and_then(|node| node.hello.as_mut()).expect("the node responds")
     }
 

@@ -4,6 +4,7 @@
 //! run again. `judge` evaluates a survey of the cluster and [`show`] prints it. [`step`] replaces the local node, and
 //! [`voters`] transfers the quorum to other nodes. [`server`] is the interface to the broker's own code.
 
+mod compat;
 mod connect;
 pub mod hand_back;
 mod judge;
@@ -13,12 +14,15 @@ pub mod show;
 pub mod step;
 pub mod voters;
 
+#[doc(hidden)]
+pub use compat::in_root::*;
+
 use clap::Args;
 use cli::cluster::survey::{Survey, Surveyor};
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::{ClusterArgs, signs};
+use cli::options::{ClusterArgs, progress_mode};
 use cli::progress::Progress;
 use client::{Client, Error, Settings};
 use local::Local;
@@ -31,9 +35,9 @@ use std::time::{Duration, Instant};
 /// The minimum interval between two surveys of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Which cluster, and which of its nodes.
+/// Selects a cluster and one of its nodes.
 #[derive(Debug, Args)]
-pub struct Whose {
+pub struct NodeArgs {
     /// A node's server.properties. Without -b, connects with that node's addresses and its TLS and SASL settings.
     #[arg(value_name = "server.properties")]
     file: Option<PathBuf>,
@@ -44,12 +48,12 @@ pub struct Whose {
     options: Vec<OsString>,
 }
 
-/// How a step is taken.
+/// The options of a migration step.
 #[derive(Debug, Args)]
 pub struct StepArgs {
     #[command(flatten)]
-    whose: Whose,
-    /// A shell command that stops what runs now, such as 'systemctl stop kafka' [default: SIGTERM].
+    node_args: NodeArgs,
+    /// A shell command that stops the running server, such as 'systemctl stop kafka' [default: SIGTERM].
     #[arg(long, value_name = "COMMAND")]
     stop: Option<String>,
     /// A shell command that starts its successor and returns [default for Ringlog: in the background, with a log in $LOG_DIR or ./logs].
@@ -69,7 +73,7 @@ pub struct StepArgs {
     timeout: Duration,
 }
 
-impl Whose {
+impl NodeArgs {
     fn local(&self, load: Load) -> Result<Option<Local>, Failure> {
         self.file.as_ref().map(|file| Local::of(file, &self.options, load)).transpose()
     }
@@ -93,7 +97,7 @@ impl Whose {
             if self.cluster.bootstrap_server.is_none() {
                 let (addresses, way) = local.server.way_to_brokers().ok_or_else(|| {
                     Failure::usage(
-                        "this node is only a controller, and knows no broker at the listener that its file names",
+                        "this node is only a controller, and knows no broker with the listener that its server.properties names",
                     )
                     .hint("add -b HOST:PORT of a broker, and --command-config if that needs authentication")
                 })?;
@@ -118,7 +122,7 @@ impl StepArgs {
         io: &mut Io<'_>,
         mut reason_to_wait: impl FnMut(&mut Io<'_>) -> Result<Option<String>, Failure>,
     ) -> Outcome {
-        let (started_at, progress) = (Instant::now(), Progress::begin(signs(io), "checking the cluster"));
+        let (started_at, progress) = (Instant::now(), Progress::begin(progress_mode(io), "checking the cluster"));
         loop {
             let polled_at = Instant::now();
             let why = match reason_to_wait(io) {
@@ -131,7 +135,7 @@ impl StepArgs {
                 return Err(Failure::new(Exit::TimedOut, format!("after {} s: {why}", self.timeout.as_secs_f64()))
                     .hint("run the same command again to resume"));
             }
-            progress.say(format!("waiting: {why}"));
+            progress.set_message(format!("waiting: {why}"));
             // A survey of a large cluster is expensive, so the interval grows with its duration.
             std::thread::sleep(polled_at.elapsed().clamp(POLL_INTERVAL, 10 * POLL_INTERVAL));
         }

@@ -25,7 +25,7 @@ use crate::io::Io;
 use crate::options::{ClusterArgs, Output};
 use crate::topic_filter::TopicFilter;
 use clap::{Args, Subcommand};
-use client::admin::groups::plan::Place;
+use client::admin::groups::plan::PartitionKey;
 use std::path::PathBuf;
 
 /// The target knows its copies, but not which topics were left out on purpose.
@@ -58,7 +58,7 @@ enum MirrorCommand {
     Cutover(cutover::CutoverArgs),
 }
 
-/// What is copied, from where to where.
+/// The source and target clusters, and what to mirror.
 #[derive(Clone, Debug, Args)]
 struct SidesArgs {
     /// Brokers of the cluster to copy from.

@@ -58,7 +58,7 @@ pub(super) struct CommonArgs {
     pub(super) execute: bool,
 }
 
-/// Where a reset goes.
+/// The target of an offset reset.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Offset reset options (exactly one)")]
 pub(super) struct ScenarioArgs {
@@ -185,7 +185,9 @@ impl ScenarioArgs {
         Ok(Some(match self {
             ScenarioArgs { to_offset: Some(offset), .. } => Scenario::Offset(*offset),
             ScenarioArgs { shift_by: Some(by), .. } => Scenario::ShiftBy(*by),
-            ScenarioArgs { to_datetime: Some(text), .. } => Scenario::Moment(time::moment(text).map_err(invalid)?),
+            ScenarioArgs { to_datetime: Some(text), .. } => {
+                Scenario::Moment(time::parse_timestamp(text).map_err(invalid)?)
+            }
             ScenarioArgs { by_duration: Some(text), .. } => Scenario::ago(text).map_err(invalid)?,
             ScenarioArgs { to_earliest: true, .. } => Scenario::Earliest,
             ScenarioArgs { to_latest: true, .. } => Scenario::Latest,

@@ -138,7 +138,7 @@ impl Cli {
             return Ok(Command::Start(start.resolved()));
         }
         let program = crate::help::grouped(Cli::command());
-        let line = cli::applet::normal(&program, line);
+        let line = cli::applet::normalize(&program, line);
         let matches = program.try_get_matches_from(line)?;
         if matches.subcommand_name().is_some_and(AddedCommand::has_subcommand)
             || AddedCommand::preview_of(&matches).is_some()
@@ -157,7 +157,7 @@ impl Cli {
 
     /// The start arguments of a process with this command line, if it is a broker.
     pub fn served_by(line: Vec<OsString>) -> Option<StartArgs> {
-        if line.first().is_none_or(|program| cli::applet::named(program).is_some()) {
+        if line.first().is_none_or(|program| cli::applet::tool_name(program).is_some()) {
             return None;
         }
         match Cli::command_of(line).ok()? {

@@ -74,11 +74,12 @@ impl AddedCommand {
         }
         let parse = || {
             let program = Cli::command();
-            let line = cli::applet::normal(&program, line.to_vec());
+            let line = cli::applet::normalize(&program, line.to_vec());
             AddedCommand::from_arg_matches(&program.try_get_matches_from(line)?)
         };
         let word = line.get(1)?;
-        let name = cli::applet::bare(word).filter(|name| cli::applet::is_kafkas(name)).or(word.to_str())?;
+        let name =
+            cli::applet::strip_sh_suffix(word).filter(|name| cli::applet::is_kafka_tool(name)).or(word.to_str())?;
         AddedCommand::has_subcommand(name).then(parse)
     }
 

@@ -67,7 +67,7 @@ impl GatewayArgs {
 /// Lets this program's own commands use `quic://` addresses, through an in-process gateway.
 pub fn lend_to_commands() -> Option<cli::client::quic::Gateways> {
     #[cfg(feature = "gateway")]
-    return Some(cli::client::quic::reach_by(with_quic::lend));
+    return Some(cli::client::quic::register_gateway(with_quic::lend));
     #[cfg(not(feature = "gateway"))]
     None
 }
@@ -145,7 +145,7 @@ mod with_quic {
         let upstream = gateway::parse_list(brokers).map_err(|error| failure(error.into()))?;
         let (stores, policy) = read_tls(&client.tls, &mut std::io::stderr())?;
         let settings = Settings { stores, connect_timeout: client.connect_timeout, ..Settings::new(upstream) };
-        Ok(Box::new(EmbeddedGateway(Gateway::start_own_with(settings, policy, quic::is_own).map_err(failure)?)))
+        Ok(Box::new(EmbeddedGateway(Gateway::start_in_process_with(settings, policy, quic::is_own).map_err(failure)?)))
     }
 
     struct EmbeddedGateway(Gateway);

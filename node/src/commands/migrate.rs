@@ -1,6 +1,8 @@
 //! Connects the `migrate` crate to the command line and to this node's configuration.
 
-pub use migrate::{StepArgs, Whose};
+#[doc(hidden)]
+pub use crate::compat::in_commands_migrate::*;
+pub use migrate::{NodeArgs, StepArgs};
 
 use crate::args::{Cli, StartArgs};
 use crate::config::{Config, ConfigError};
@@ -8,11 +10,11 @@ use crate::failure::failed;
 use crate::identity::{self, Identity};
 use crate::sys;
 use clap::Subcommand;
-use cli::client::{self, Address, Program, Way};
+use cli::client::{self, Address, Program, Transport};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::options::Output;
-use migrate::server::{Facts, Server};
+use migrate::server::{Server, ServerInfo};
 use migrate::{show, step, voters};
 use std::ffi::OsString;
 use std::io;
@@ -23,7 +25,7 @@ use std::process::{Child, Command};
 #[derive(Debug, Subcommand)]
 pub enum MigrateCommand {
     /// Print blockers, the node order, and durability during the migration. Exits with 1 if there is a blocker.
-    Plan(Whose),
+    Plan(NodeArgs),
     /// Check whether the node of this file can be replaced now. Changes nothing.
     Check(StepArgs),
     /// Replace this node's Kafka with Ringlog, and wait until it is in sync. Run it on that node's machine.
@@ -32,7 +34,7 @@ pub enum MigrateCommand {
     Status {
         /// Which cluster.
         #[command(flatten)]
-        whose: Whose,
+        whose: NodeArgs,
         /// Output format.
         #[arg(short, long, value_enum, default_value_t)]
         output: Output,
@@ -97,8 +99,8 @@ fn load(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
 }
 
 impl Server for Configured {
-    fn facts(&self) -> Facts {
-        Facts {
+    fn facts(&self) -> ServerInfo {
+        ServerInfo {
             node_id: self.identity.node_id,
             cluster_id: self.identity.cluster_id.clone(),
             log_dirs: self.config.data_dirs.clone(),
@@ -107,7 +109,7 @@ impl Server for Configured {
         }
     }
 
-    fn way_to_brokers(&self) -> Option<(Vec<Address>, Way)> {
+    fn way_to_brokers(&self) -> Option<(Vec<Address>, Transport)> {
         let name = &self.config.cluster.as_ref()?.inter_broker_listener_name;
         let own = self.config.listeners.iter().filter(|it| it.name == *name).map(crate::config::cluster::reachable);
         let image = crate::stopped::metadata_of_member(&self.config.data_dirs[0]).unwrap_or_default();
@@ -125,11 +127,11 @@ impl Server for Configured {
             .map(|(host, port)| Address::new(host, port))
             .collect();
         (!addresses.is_empty())
-            .then(|| (addresses, Way { protection: self.config.security.to_brokers.clone(), door: None }))
+            .then(|| (addresses, Transport { protection: self.config.security.to_brokers.clone(), door: None }))
     }
 
-    fn way_to_controllers(&self) -> Way {
-        Way { protection: self.config.security.to_controllers.clone(), door: None }
+    fn way_to_controllers(&self) -> Transport {
+        Transport { protection: self.config.security.to_controllers.clone(), door: None }
     }
 
     fn needs_join(&self) -> bool {

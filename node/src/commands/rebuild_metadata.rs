@@ -13,7 +13,7 @@ use broker::metadata::MetadataImage;
 use clap::Args;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::signs;
+use cli::options::progress_mode;
 use cli::progress::Progress;
 use cli::table::Table;
 use client::text::{escaped_message, joined};
@@ -100,7 +100,7 @@ impl RebuildArgs {
             own.ok_or_else(|| failed("meta.properties is missing, so the cluster id is unknown").within(&home))?;
 
         let (data, node_id) = (home.clone(), own.node_id);
-        let progress = Progress::begin(signs(io), "reading the metadata log");
+        let progress = Progress::begin(progress_mode(io), "reading the metadata log");
         let diagnosis = stopped::run(async move |io| rebuild::diagnose(io, &data, node_id).await.map_err(Error::other));
         drop(progress);
         let Diagnosis { damage, known, has_peers, .. } = diagnosis.map_err(failed)?;
@@ -116,7 +116,7 @@ impl RebuildArgs {
         }
 
         let is_dry_run = self.dry_run;
-        let progress = Progress::begin(signs(io), "reading the partition directories");
+        let progress = Progress::begin(progress_mode(io), "reading the partition directories");
         let partitions = stopped::run(async move |io| {
             let found =
                 if is_dry_run { Partitions::list(io, &dirs).await } else { Partitions::recover(io, &dirs).await };
@@ -143,7 +143,8 @@ impl RebuildArgs {
 fn check_partitions(dirs: &[PathBuf], io: &mut Io<'_>) -> Outcome {
     let mut damaged = BTreeSet::new();
     for dir in dirs {
-        let (path, _progress) = (dir.clone(), Progress::begin(signs(io), format!("verifying {}", dir.display())));
+        let (path, _progress) =
+            (dir.clone(), Progress::begin(progress_mode(io), format!("verifying {}", dir.display())));
         let verified = stopped::run(async move |io| Box::pin(verify(io, &path)).await);
         let verified = verified.map_err(|error| failed(error).within(dir))?;
         let findings = verified.findings.into_iter().chain(missing_folders(dir, &verified.unclaimed));

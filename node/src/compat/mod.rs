@@ -193,3 +193,7 @@ pub(crate) mod in_sys {
     #[deprecated(note = "use `spawn_without_signals`")]
     pub use crate::sys::spawn_without_signals as spawn_undisturbed;
 }
+
+pub(crate) mod in_commands_migrate {
+    pub use migrate::NodeArgs as Whose;
+}

@@ -110,7 +110,7 @@ pub(super) fn plan(
     if text(WEBHOOK).is_some_and(|url| !url.starts_with("http://") && !url.starts_with("https://")) {
         return Err(raw.unexpected(WEBHOOK, "https://… or http://…"));
     }
-    let judging = ::console::Judging {
+    let judging = ::console::LagRules {
         intervals: raw.number("burrow.intervals"),
         min_distance_ms: raw.number("burrow.min.distance.ms"),
         allowed_lag: raw.number("burrow.allowed.lag"),

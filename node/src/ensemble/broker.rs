@@ -19,7 +19,7 @@ use crate::start_args::StartArgs;
 use crate::zookeeper::Plan;
 use broker::config::Values;
 use cli::client::admin::acls;
-use cli::client::{Address, Client, Error, Settings, Way};
+use cli::client::{Address, Client, Error, Settings, Transport};
 use cli::zookeeper::ConnectString;
 use protocol::ErrorCode;
 use security::acl::{Filter, Resource};
@@ -332,7 +332,7 @@ fn yield_client_port(config: &mut Config) {
 }
 
 fn connect(address: &Address, protection: &Protection) -> Result<Client, Error> {
-    let (bootstrap, way) = (vec![address.clone()], Some(Way { protection: protection.clone(), door: None }));
+    let (bootstrap, way) = (vec![address.clone()], Some(Transport { protection: protection.clone(), door: None }));
     Client::connect_to_controllers(Settings { bootstrap, way, request_timeout: QUIET_WAIT, ..Settings::default() })
 }
 

@@ -8,7 +8,7 @@ use crate::config::listener_security::ListenerTls;
 use broker::BrokerSettings;
 use broker::client::loopback::{LoopbackListener, LoopbackUser};
 use broker::settings::ListenerSettings;
-use cli::client::{Address, Settings, Way};
+use cli::client::{Address, Settings, Transport};
 use console::{ClientRoutes, UserRoute};
 use security::client::Protection;
 use security::listener::Certificates;
@@ -35,7 +35,7 @@ pub(super) fn of(
     let opening = Arc::new(Mutex::new(()));
     let over_loopback = |user| {
         let (loopback, probes, opening) = (Arc::clone(&broker.security.door), Arc::clone(probes), Arc::clone(&opening));
-        Way {
+        Transport {
             protection: Protection::default(),
             door: Some(Arc::new(move || connect_loopback(&loopback, &probes, &opening, user))),
         }
@@ -44,7 +44,7 @@ pub(super) fn of(
         None => settings(broker.listeners.first()?, over_loopback(LoopbackUser::Watcher)),
         Some(name) => {
             let listener = broker.listeners.iter().find(|it| it.name == name)?;
-            settings(listener, Way { protection: config.security.to_brokers.clone(), door: None })
+            settings(listener, Transport { protection: config.security.to_brokers.clone(), door: None })
         }
     };
     let listeners = || broker.listeners.iter().filter_map(|it| Some((it, &**config.security.listeners.get(&it.name)?)));
@@ -66,7 +66,7 @@ pub(super) fn of(
         Some((listener, security)) => {
             let certified = config.security.certified.iter().find(|it| it.name == listener.name && it.acceptor.is_some());
             certified.map(|it| connector(config, it)).transpose().map(|tls| UserRoute {
-                settings: settings(listener, Way { protection: Protection { tls, login: None }, door: None }),
+                settings: settings(listener, Transport { protection: Protection { tls, login: None }, door: None }),
                 mechanisms: passwords(security),
             })
         }
@@ -81,7 +81,7 @@ fn connector(config: &Config, listener: &ListenerTls) -> Result<Connector, Strin
 }
 
 /// Bootstraps from the advertised address, which a certificate names. Without TLS, the bound address is the fallback.
-fn settings(listener: &ListenerSettings, way: Way) -> Settings {
+fn settings(listener: &ListenerSettings, way: Transport) -> Settings {
     let own = if listener.bind.ip().is_unspecified() {
         SocketAddr::new(Ipv4Addr::LOCALHOST.into(), listener.bind.port())
     } else {

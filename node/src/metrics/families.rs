@@ -176,7 +176,7 @@ pub(super) fn native(readings: &Readings, running: &Running, certificates: &[(St
             .iter()
             .for_each(|(cause, holds, _)| _ = out.series(&[("cause", cause)], u64::from(*holds)));
     }
-    type OfLogDir = fn(&console::Folder) -> u64;
+    type OfLogDir = fn(&console::LogDirSummary) -> u64;
     let each: [Family<OfLogDir>; 3] = [
         ("ringlog_disk_size_bytes", Gauge, "Size of the log directory's file system.", |it| it.total_bytes),
         ("ringlog_disk_free_bytes", Gauge, "Free space on the log directory's file system.", |it| it.free_bytes),

@@ -230,13 +230,13 @@ impl Readings {
     }
 
     /// Each log directory's state and free space; blocks.
-    pub(super) fn log_dirs(&self) -> Vec<console::Folder> {
+    pub(super) fn log_dirs(&self) -> Vec<console::LogDirSummary> {
         let describe = |(at, dir): (usize, &StoreDir)| {
             let is_online = self.shards.iter().all(|shard| shard.folders.get(at).is_some_and(|it| it.is_online));
             let volume = nix::sys::statvfs::statvfs(&dir.path).ok();
             let (total_bytes, free_bytes) = volume
                 .map_or((0, 0), |it| (it.blocks() * it.fragment_size(), it.blocks_available() * it.fragment_size()));
-            console::Folder { path: dir.path.display().to_string(), is_online, total_bytes, free_bytes }
+            console::LogDirSummary { path: dir.path.display().to_string(), is_online, total_bytes, free_bytes }
         };
         self.shards[0].folders.iter().enumerate().map(describe).collect()
     }

@@ -3,7 +3,7 @@
 use super::Running;
 use super::probe::Readings;
 use broker::counters::BOUNDS_US;
-use console::{Folder, ShardSummary, Subject, Summary};
+use console::{LogDirSummary, ShardSummary, Subject, Summary};
 use protocol::ApiKey;
 
 /// A disk is low on space below this percentage, unless that is still [`ENOUGH_FREE_BYTES`]. `RinglogDiskNearlyFull` in
@@ -82,7 +82,7 @@ fn cluster_problems(readings: &Readings) -> Vec<Problem> {
 fn node_problems(
     readings: &Readings,
     running: &Running,
-    folders: &[Folder],
+    folders: &[LogDirSummary],
     certificates: &[(String, i64)],
 ) -> Vec<Problem> {
     let mut problems = Vec::new();

@@ -10,7 +10,7 @@ use cli::client::Address;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::links::SCRIPT_VARIABLE;
-use cli::options::signs;
+use cli::options::progress_mode;
 use cli::progress::Progress;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, OpenOptions};
@@ -109,7 +109,8 @@ impl Daemon<'_> {
         let mut node = sys::spawn_in_session(&mut command)
             .map_err(|error| Failure::failed(format!("the {role} cannot be started: {error}")))?;
 
-        let progress = Progress::begin(signs(io), format!("waiting for the {role}; its log is {}", path.display()));
+        let progress =
+            Progress::begin(progress_mode(io), format!("waiting for the {role}; its log is {}", path.display()));
         let mut deadline = None;
         let (state, log_text) = loop {
             // The exit is checked first, so that the last lines of an exited node are read.
@@ -194,8 +195,9 @@ pub(super) fn script() -> Option<PathBuf> {
 /// The path that this program was invoked by. A script of `install-links` passes it in a variable. A link is the
 /// program's first argument, which the shell has found in `PATH` if it has no directory.
 fn called_as(script: Option<OsString>, first: Option<OsString>) -> Option<PathBuf> {
-    let is_script =
-        |word: &OsString| Path::new(word).file_name().and_then(cli::applet::bare).is_some_and(cli::applet::is_kafkas);
+    let is_script = |word: &OsString| {
+        Path::new(word).file_name().and_then(cli::applet::strip_sh_suffix).is_some_and(cli::applet::is_kafka_tool)
+    };
     let called = script.or_else(|| first.filter(is_script)).map(PathBuf::from)?;
     if called.components().count() > 1 {
         return std::path::absolute(called).ok();
@@ -212,7 +214,7 @@ fn beside(script: &Path) -> Option<PathBuf> {
 }
 
 fn is_name(word: &OsStr) -> bool {
-    Path::new(word).file_name().and_then(cli::applet::bare) == Some("kafka-server-start")
+    Path::new(word).file_name().and_then(cli::applet::strip_sh_suffix) == Some("kafka-server-start")
 }
 
 /// The same command line without `-daemon`. If the program was invoked by the script's name, that becomes its first

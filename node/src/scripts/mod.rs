@@ -75,7 +75,8 @@ struct Called {
 
 /// The script that the program was invoked as, if any.
 pub fn called(args: &[OsString]) -> Option<Result<Script, clap::Error>> {
-    let line = cli::applet::is_called_as_kafkas(args).then(|| cli::applet::as_called(&Called::command(), args))??;
+    let line =
+        cli::applet::is_invoked_as_kafka_tool(args).then(|| cli::applet::as_called(&Called::command(), args))??;
     let parse = |matches: clap::ArgMatches| {
         let called = <Called as clap::FromArgMatches>::from_arg_matches(&matches);
         called

@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::signs;
+use cli::options::progress_mode;
 use cli::process;
 use cli::progress::Progress;
 use std::ffi::OsString;
@@ -83,7 +83,7 @@ pub(super) fn terminate(pid: i32) -> Outcome {
 
 pub(super) fn wait_for_exit(role: &str, pid: i32, io: &Io<'_>) -> Outcome {
     let begun = Instant::now();
-    let _progress = Progress::begin(signs(io), format!("waiting for the {role}, process {pid}, to stop"));
+    let _progress = Progress::begin(progress_mode(io), format!("waiting for the {role}, process {pid}, to stop"));
     while process::is_running(pid) {
         if begun.elapsed() > EXIT_TIMEOUT {
             let text =

@@ -13,7 +13,7 @@ use broker::metadata::replay::Replay;
 use engine::io::sim::{End, SimWorld};
 use engine::log;
 use engine::shard::Io;
-use node::hand_back::steps::{self, Done, Folder, Job};
+use node::hand_back::steps::{self, Job, LogDir, Report};
 use protocol::Uuid;
 use std::collections::BTreeMap;
 use std::fs;
@@ -110,14 +110,14 @@ fn records_that_exist_only_in_the_bucket_stop_a_hand_back() {
 }
 
 /// Runs the command's steps on a simulated disk. Returns `None` if the power was cut.
-fn simulate(world: &SimWorld, job: &Job) -> Option<Done> {
+fn simulate(world: &SimWorld, job: &Job) -> Option<Report> {
     let job = job.clone();
     run(world, move |io| async move {
         let dirs = steps::open(&io, &job).await?;
-        let known = steps::look(&io, &job).await?;
+        let known = steps::read_metadata(&io, &job).await?;
         steps::check(&io, &job, &known).await?;
         assert_eq!(known.image.as_ref().expect("it was served").topic_count(), 2);
-        steps::carry_out(&io, &job, &known, dirs).await
+        steps::convert(&io, &job, &known, dirs).await
     })
     .map(|done| done.expect("nothing is in the way"))
 }
@@ -162,7 +162,7 @@ fn the_power_may_fail_after_every_operation() {
 fn cut_power(stride: usize) {
     let (_temp, data, _) = served();
     let id = Uuid([5; 16]);
-    let folder = Folder { path: DATA.into(), id };
+    let folder = LogDir { path: DATA.into(), id };
     let job = Job {
         folders: vec![folder.clone()],
         metadata: folder,

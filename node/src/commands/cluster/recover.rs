@@ -16,7 +16,7 @@ use clap::Args;
 use cli::cluster::recovery::Consent;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::{ClusterArgs, signs};
+use cli::options::{ClusterArgs, progress_mode};
 use cli::progress::{Progress, counted};
 use protocol::btree::CollectBTree;
 use raft::{Address, Endpoints, KRAFT_VERSIONS, OffsetAndEpoch, ReplicaKey, Voter};
@@ -126,7 +126,7 @@ impl RecoverArgs {
         let endpoints = Endpoints::new([(cluster.controller_listener_name.as_str(), at.host.as_str(), at.port)]);
         let voter = Voter { key, endpoints: endpoints.map_err(failed)?, kraft_versions: KRAFT_VERSIONS };
 
-        let (data, progress) = (home.clone(), Progress::begin(signs(io), "reading the metadata log"));
+        let (data, progress) = (home.clone(), Progress::begin(progress_mode(io), "reading the metadata log"));
         let survivor = stopped::run(async move |io| Survivor::read(io, &data).await).map_err(|error| {
             failed(error)
                 .within(&home)
@@ -194,7 +194,7 @@ impl RecoverArgs {
         }
 
         let (data, others) = (home.to_owned(), self.merge.clone());
-        let progress = Progress::begin(signs(io), "reading the copies of the metadata log");
+        let progress = Progress::begin(progress_mode(io), "reading the copies of the metadata log");
         let merged = stopped::run(async move |io| Merged::read(io, &data, &others).await).map_err(|error| {
             failed(error).within(home).hint("add the copies of more nodes, brokers too; nothing was changed")
         })?;

@@ -7,7 +7,7 @@ use super::source::Source;
 use super::workers;
 use bucket::BlockingService;
 use cli::failure::{Failure, Outcome};
-use cli::progress::{Progress, Signs};
+use cli::progress::{Progress, ProgressMode};
 use client::time;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(super) fn claim(
     contents: &Contents,
     new_id: &str,
     if_in_use: IfInUse,
-    signs: Signs,
+    progress_mode: ProgressMode,
 ) -> Outcome {
     let old_id = contents.cluster_id();
     let claim = Claim { cluster_id: new_id.to_owned(), claimed_ms: time::now_ms() };
@@ -44,7 +44,7 @@ pub(super) fn claim(
         match (&head.claim, if_in_use) {
             (Some(earlier), _) if earlier.cluster_id == new_id => return Ok(()),
             (Some(earlier), IfInUse::Refuse) => return Err(already_restored(old_id, earlier)),
-            (None, IfInUse::Refuse) => watch(source, bucket, contents, &head, signs)?,
+            (None, IfInUse::Refuse) => watch(source, bucket, contents, &head, progress_mode)?,
             (_, IfInUse::Force) => {}
         }
         match bucket.run(async |it| it.claim_backup(old_id, &head, &claim).await) {
@@ -57,10 +57,14 @@ pub(super) fn claim(
 
 /// Claims the manifests whose extents the new cluster inherits. That also fences old brokers that `watch` cannot
 /// detect, because they are idle or down. Returns whether one of the manifests has changed since `contents` was read.
-pub(super) fn claim_manifests(source: &Source, contents: &Contents, signs: Signs) -> Result<bool, Failure> {
+pub(super) fn claim_manifests(
+    source: &Source,
+    contents: &Contents,
+    progress_mode: ProgressMode,
+) -> Result<bool, Failure> {
     let logs = Vec::from_iter(contents.user_logs().filter(|log| log.is_tiered()));
     let (has_changed, connect) = (AtomicBool::new(false), || source.connect());
-    workers::run(signs, "claiming tiered partitions", &logs, connect, |bucket, log, _| {
+    workers::run(progress_mode, "claiming tiered partitions", &logs, connect, |bucket, log, _| {
         let sequence = bucket.run(async |it| it.claim_manifest(log.remote()).await);
         let sequence = sequence.map_err(|error| source.explain(&error))?;
         has_changed.fetch_or(sequence != log.manifest_sequence(), Ordering::Relaxed);
@@ -76,7 +80,7 @@ pub(super) fn is_writing(
     bucket: &BlockingService,
     cluster_id: &str,
     head: &Head,
-    signs: Signs,
+    progress_mode: ProgressMode,
 ) -> Result<bool, Failure> {
     let interval = Duration::from_millis(head.writer.interval_ms);
     let journal_ends =
@@ -84,7 +88,7 @@ pub(super) fn is_writing(
     let (journal_before, duration) = (journal_ends()?, interval + interval / 2 + WATCH_MARGIN);
 
     let what = format!("watching for {} s whether cluster {cluster_id} still writes", duration.as_secs());
-    let _progress = Progress::begin(signs, what);
+    let _progress = Progress::begin(progress_mode, what);
     for _ in 0..POLL_COUNT {
         std::thread::sleep(duration / POLL_COUNT);
         if source.head(bucket, cluster_id)?.writer != head.writer {
@@ -95,14 +99,20 @@ pub(super) fn is_writing(
 }
 
 /// Fails if the old cluster writes. Its brokers write the manifests of tiered topics even without a backup.
-fn watch(source: &Source, bucket: &BlockingService, contents: &Contents, head: &Head, signs: Signs) -> Outcome {
+fn watch(
+    source: &Source,
+    bucket: &BlockingService,
+    contents: &Contents,
+    head: &Head,
+    progress_mode: ProgressMode,
+) -> Outcome {
     let old_id = contents.cluster_id();
-    if is_writing(source, bucket, old_id, head, signs)? {
+    if is_writing(source, bucket, old_id, head, progress_mode)? {
         return Err(still_writing(old_id));
     }
 
     let (logs, connect) = (Vec::from_iter(contents.user_logs().filter(|log| log.is_tiered())), || source.connect());
-    workers::run(signs, "checking tiered partitions", &logs, connect, |bucket, log, _| {
+    workers::run(progress_mode, "checking tiered partitions", &logs, connect, |bucket, log, _| {
         let is_unchanged = log.manifest_in(source, bucket, old_id)?.sequence == log.manifest_sequence();
         if is_unchanged { Ok(()) } else { Err(still_writing(old_id)) }
     })?;

@@ -30,8 +30,8 @@ use bucket::BlockingService;
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::signs;
-use cli::progress::{Progress, Signs};
+use cli::options::progress_mode;
+use cli::progress::{Progress, ProgressMode};
 use client::admin::configs::resource::{Kind, Resource};
 use client::{Cluster, Topics};
 use protocol::ErrorCode;
@@ -46,7 +46,7 @@ use tiering::backup::{Backup, Head, Topic};
 const CLIENT_STEPS_MAX: usize = 1_000;
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
-    let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
+    let (settings, progress_mode) = (Target::settings(&args.cluster, io)?, progress_mode(io));
     let (mut target, bucket) = (Target::connect(&settings)?, source.connect()?);
     let cluster = target.client.metadata(Topics::None)?;
     let new_id = cluster.id.as_deref().ok_or_else(|| Failure::failed("the cluster reports no cluster id"))?;
@@ -56,7 +56,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let old_id = choose_backup(args, source, &bucket, new_id)?;
 
     // A claim ends the old cluster's backup, so all other checks come first.
-    let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
+    let (mut backup, mut contents) = Contents::of_cluster(source, &bucket, &old_id, args, progress_mode)?;
     begin(&mut target, (&backup, &contents), backup.head.writer.generation, args, Mode::Validate)?;
     check_excluded(&mut target, &args.exclude)?;
     if !args.force {
@@ -77,40 +77,47 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     }
 
     if !args.drill {
-        claim(source, &bucket, &contents, new_id, if args.force { IfInUse::Force } else { IfInUse::Refuse }, signs)?;
+        claim(
+            source,
+            &bucket,
+            &contents,
+            new_id,
+            if args.force { IfInUse::Force } else { IfInUse::Refuse },
+            progress_mode,
+        )?;
         // A newer restore point may have more topics to claim.
-        while claim_manifests(source, &contents, signs)?
+        while claim_manifests(source, &contents, progress_mode)?
             || (args.at.is_none() && source.head(&bucket, &old_id)?.point != backup.head.point)
         {
             drop(contents);
-            (backup, contents) = Contents::of_cluster(source, &bucket, &old_id, args, signs)?;
+            (backup, contents) = Contents::of_cluster(source, &bucket, &old_id, args, progress_mode)?;
         }
     }
     report::print_backup(&backup, &contents, io)?;
-    let cut = contents.find_cut(source, &backup, signs)?;
-    let directories = inherited_directories(source, &contents, signs)?;
+    let cut = contents.find_cut(source, &backup, progress_mode)?;
+    let directories = inherited_directories(source, &contents, progress_mode)?;
 
     begin(&mut target, (&backup, &contents), cut.generation, args, Mode::Apply)?;
     metadata::restore_settings(&mut target, &backup.snapshot, args, io)?;
-    inherit_manifests(&mut target, source, &contents, &cut, new_id, signs)?;
-    create_topics(&mut target, &backup, factor_max, signs)?;
+    inherit_manifests(&mut target, source, &contents, &cut, new_id, progress_mode)?;
+    create_topics(&mut target, &backup, factor_max, progress_mode)?;
 
     let logs = Vec::from_iter(contents.user_logs().filter(|log| log.offsets.end > 0));
     let connect = || Ok((Target::connect(&settings)?, source.connect()?));
     let (starts, what) = (Vec::from_iter(logs.iter().map(|log| (*log, 0))), "copying partitions");
     let size_bytes =
-        passes::run((source, &contents), (signs, what), &starts, connect, |(target, bucket), pass, phase| {
+        passes::run((source, &contents), (progress_mode, what), &starts, connect, |(target, bucket), pass, phase| {
             copy(target, source, bucket, pass, new_id, phase)
         })?;
 
     let connect = || Target::connect(&settings);
     let pin = RestoreStep::Cut(contents.fingerprint(&backup));
     metadata::send(&mut target, &[pin], Mode::Apply, "the restore").map_err(stopped)?;
-    workers::run(signs, "ending transactions in partitions", &logs, connect, |target, log, _| {
+    workers::run(progress_mode, "ending transactions in partitions", &logs, connect, |target, log, _| {
         end_transactions(target, log, &cut)
     })?;
     let names = backup.snapshot.topics.iter().map(|topic| (topic.id, topic.name.as_str())).collect_map();
-    workers::run(signs, "committing the offsets of groups", &cut.groups, connect, |target, group, _| {
+    workers::run(progress_mode, "committing the offsets of groups", &cut.groups, connect, |target, group, _| {
         metadata::commit_offsets(target, group, &names)
     })?;
 
@@ -192,10 +199,12 @@ fn begin(
     let step = RestoreStep::Begin { source: contents.name(), generation, fingerprint: contents.fingerprint(backup) };
     let resource = step.encode_for(if args.drill { RestorePurpose::Drill } else { RestorePurpose::Takeover });
     metadata::send_encoded(target, vec![resource], mode, "the restore").map_err(|error| match error.code() {
-        Some(ErrorCode::TopicAlreadyExists) => Failure::failed(format!("{}; nothing was changed", error.words()))
-            .hint("start a new cluster, and keep clients away from it until the restore has begun")
-            .hint("--topic restores one topic into any cluster"),
-        Some(ErrorCode::PolicyViolation) => Failure::failed(format!("{}; nothing was changed", error.words())),
+        Some(ErrorCode::TopicAlreadyExists) => {
+            Failure::failed(format!("{}; nothing was changed", error.broker_message()))
+                .hint("start a new cluster, and keep clients away from it until the restore has begun")
+                .hint("--topic restores one topic into any cluster")
+        }
+        Some(ErrorCode::PolicyViolation) => Failure::failed(format!("{}; nothing was changed", error.broker_message())),
         Some(ErrorCode::InvalidRequest) => {
             Failure::from(error).hint("a restore needs Ringlog 0.4 or later on all nodes")
         }
@@ -214,10 +223,14 @@ fn check_excluded(target: &mut Target, excluded: &[String]) -> Outcome {
 }
 
 /// The directories that the new cluster reads. They include those that the old cluster has inherited itself.
-fn inherited_directories(source: &Source, contents: &Contents, signs: Signs) -> Result<BTreeSet<String>, Failure> {
+fn inherited_directories(
+    source: &Source,
+    contents: &Contents,
+    progress_mode: ProgressMode,
+) -> Result<BTreeSet<String>, Failure> {
     let logs = Vec::from_iter(contents.user_logs().filter(|log| log.is_inherited()));
     let (directories, connect) = (Mutex::new(BTreeSet::new()), || source.connect());
-    workers::run(signs, "locating tiered partitions", &logs, connect, |bucket, log, _| {
+    workers::run(progress_mode, "locating tiered partitions", &logs, connect, |bucket, log, _| {
         let found = bucket.run(async |it| log.origin.extent_directories(it).await);
         let found = found.map_err(|error| source.explain(&error))?;
         directories.lock().unwrap_or_else(PoisonError::into_inner).extend(found);
@@ -233,13 +246,13 @@ fn inherit_manifests(
     contents: &Contents,
     cut: &BackupCut,
     new_id: &str,
-    signs: Signs,
+    progress_mode: ProgressMode,
 ) -> Outcome {
     let existing = target.retry(|target| target.client.metadata(Topics::All)).map_err(stopped)?;
     let is_inherited = |log: &&StoredLog| log.is_inherited() && existing.topic(&log.partition.topic).is_none();
     let inherited = Vec::from_iter(contents.user_logs().filter(is_inherited));
     workers::run(
-        signs,
+        progress_mode,
         "inheriting tiered partitions",
         &inherited,
         || source.connect(),
@@ -252,10 +265,10 @@ fn inherit_manifests(
     Ok(())
 }
 
-fn create_topics(target: &mut Target, backup: &Backup, factor_max: u16, signs: Signs) -> Outcome {
-    let progress = Progress::begin(signs, "creating topics");
+fn create_topics(target: &mut Target, backup: &Backup, factor_max: u16, progress_mode: ProgressMode) -> Outcome {
+    let progress = Progress::begin(progress_mode, "creating topics");
     for topic in Contents::user_topics(backup) {
-        progress.say(format!("creating topic {}", topic.name));
+        progress.set_message(format!("creating topic {}", topic.name));
         let what = format!("topic `{}`", topic.name);
         let topic = Topic { replication_factor: topic.replication_factor.min(factor_max), ..topic.clone() };
         metadata::send(target, &[RestoreStep::topic(&topic)], Mode::Apply, &what).map_err(stopped)?;

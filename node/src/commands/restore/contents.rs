@@ -9,7 +9,7 @@ use broker::internal::{BackupCut, CutFinder, EVER_TIERED};
 use broker::metadata::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC};
 use bucket::BlockingService;
 use cli::failure::{Failure, Outcome};
-use cli::progress::{Progress, Signs};
+use cli::progress::{Progress, ProgressMode};
 use client::TopicPartition;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
@@ -68,7 +68,7 @@ impl Contents {
         bucket: &BlockingService,
         cluster_id: &str,
         args: &RestoreArgs,
-        signs: Signs,
+        progress_mode: ProgressMode,
     ) -> Result<(Backup, Contents), Failure> {
         let (mut backup, past) = source.read_at(bucket, cluster_id, args.at)?;
         for name in &args.exclude {
@@ -88,14 +88,14 @@ impl Contents {
             (&backup.snapshot.topics, directory),
             past.as_ref(),
             args,
-            signs,
+            progress_mode,
         )?;
         for id in past.iter().flat_map(|past| &past.newer_topics).filter(|id| contents.is_empty(**id)).collect_set() {
             backup.snapshot.topics.retain(|topic| topic.id != *id);
             contents.logs.retain(|key, _| key.topic.0 != *id);
         }
         contents.check_complete(&backup, args)?;
-        contents.check_inherited(source, signs)?;
+        contents.check_inherited(source, progress_mode)?;
         Ok((backup, contents))
     }
 
@@ -105,7 +105,7 @@ impl Contents {
         bucket: &BlockingService,
         cluster_id: &str,
         args: &RestoreArgs,
-        signs: Signs,
+        progress_mode: ProgressMode,
     ) -> Result<OneTopic, Failure> {
         let name = args.topic.as_deref().unwrap_or_default();
         check_not_internal(name)?;
@@ -126,13 +126,14 @@ impl Contents {
         let directory = (!is_tiered(&topic)).then(|| keys::topic_directory(&remote_topic(cluster_id, &topic)));
         let needs_cut = past.is_some() && backup.snapshot.topics.iter().any(|it| it.name == TRANSACTIONS_TOPIC);
         let topics = if needs_cut { &backup.snapshot.topics[..] } else { std::slice::from_ref(&topic) };
-        let mut contents = Contents::load(source, bucket, cluster_id, (topics, directory), past.as_ref(), args, signs)?;
+        let mut contents =
+            Contents::load(source, bucket, cluster_id, (topics, directory), past.as_ref(), args, progress_mode)?;
         if past.is_some_and(|past| past.newer_topics.contains(&topic.id)) && contents.is_empty(topic.id) {
             return Err(Failure::not_found(format!("the backup has no topic {}", topic.name)).hint(ABSENT_HINT));
         }
         contents.check_complete(&backup, args)?;
 
-        let cut = needs_cut.then(|| contents.find_cut(source, &backup, signs)).transpose()?;
+        let cut = needs_cut.then(|| contents.find_cut(source, &backup, progress_mode)).transpose()?;
         contents.logs.retain(|key, _| key.topic.0 == topic.id);
         Ok(OneTopic { backup, topic, contents, cut })
     }
@@ -178,14 +179,19 @@ impl Contents {
 
     /// Finds a consistent cut across all partitions. It reads the internal topics, and the other logs from the backup's
     /// baseline offsets on.
-    pub(super) fn find_cut(&self, source: &Source, backup: &Backup, signs: Signs) -> Result<BackupCut, Failure> {
+    pub(super) fn find_cut(
+        &self,
+        source: &Source,
+        backup: &Backup,
+        progress_mode: ProgressMode,
+    ) -> Result<BackupCut, Failure> {
         let offsets = self.logs.iter().map(|(key, log)| (*key, log.offsets.clone())).collect_map();
         let finder = CutFinder::new(backup, &offsets).map_err(Failure::failed)?;
         let (unread, finder) = (finder.unread(), Mutex::new(finder));
 
         let logs = Vec::from_iter(unread.iter().map(|(key, offsets)| (&self.logs[key], offsets.start)));
         let (what, connect) = ("looking for incomplete transactions", || source.connect());
-        passes::run((source, self), (signs, what), &logs, connect, |bucket, pass, phase| {
+        passes::run((source, self), (progress_mode, what), &logs, connect, |bucket, pass, phase| {
             let log = pass.log;
             pass.scan(source, bucket, &mut |batches| {
                 phase.add_bytes(batches.len());
@@ -206,9 +212,9 @@ impl Contents {
         (topics, directory): (&[Topic], Option<String>),
         past: Option<&PastBackup>,
         args: &RestoreArgs,
-        signs: Signs,
+        progress_mode: ProgressMode,
     ) -> Result<Contents, Failure> {
-        let progress = Progress::begin(signs, "reading the backup's journal");
+        let progress = Progress::begin(progress_mode, "reading the backup's journal");
         let journal = bucket.run(async |it| match past {
             None => {
                 it.read_journal(cluster_id, args.journal_buffer).await.map(|(index, all)| (Footers::Latest(index), all))
@@ -239,7 +245,7 @@ impl Contents {
             (Footers::Latest(index), Some(directory)) => absent_manifests(bucket, &directory, index, &partitions),
             _ => BTreeSet::new(),
         };
-        workers::run(signs, "reading manifests", &partitions, connect, |bucket, (topic, remote), _| {
+        workers::run(progress_mode, "reading manifests", &partitions, connect, |bucket, (topic, remote), _| {
             let found = bucket.run(async |it| match &footers {
                 Footers::Latest(index) if absent.contains(remote) => {
                     Ok(Origin::Latest(BackupLog::without_manifest(index, remote.clone())))
@@ -284,9 +290,9 @@ impl Contents {
 
     /// A restore does not read the extents that it inherits, so this lists them, and reads only at the offsets of those
     /// that are missing from the listing.
-    fn check_inherited(&self, source: &Source, signs: Signs) -> Outcome {
+    fn check_inherited(&self, source: &Source, progress_mode: ProgressMode) -> Outcome {
         let (logs, connect) = (Vec::from_iter(self.user_logs().filter(|log| log.is_inherited())), || source.connect());
-        workers::run(signs, "listing tiered partitions", &logs, connect, |bucket, log, _| {
+        workers::run(progress_mode, "listing tiered partitions", &logs, connect, |bucket, log, _| {
             let unlisted = bucket.run(async |it| log.origin.unlisted_extents(it).await);
             let pass = Pass { log, offsets: log.offsets.clone(), journal: &self.journal, is_first: true };
             for offset in unlisted.map_err(|error| source.explain(&error))? {

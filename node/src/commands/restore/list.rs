@@ -4,8 +4,8 @@ use super::source::{Source, point_time};
 use super::{RestoreArgs, workers};
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::signs;
-use cli::progress::{Progress, Signs, bytes};
+use cli::options::progress_mode;
+use cli::progress::{Progress, ProgressMode, bytes};
 use cli::table::Table;
 use client::time;
 use protocol::Uuid;
@@ -29,7 +29,7 @@ enum Remains {
 }
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
-    let (bucket, signs) = (source.connect()?, signs(io));
+    let (bucket, progress_mode) = (source.connect()?, progress_mode(io));
     let is_candidate = |_: &str, head: &Head| head.point.is_some() && head.claim.is_none();
     let cluster_id = source.choose(&bucket, args.from.as_deref(), &is_candidate)?;
     let backup = source.read(&bucket, &cluster_id)?;
@@ -45,13 +45,13 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     }
     deleted.sort_by(|a, b| (&a.topic.name, a.deleted_at_ms).cmp(&(&b.topic.name, b.deleted_at_ms)));
 
-    let progress = Progress::begin(signs, "reading the backup's journal");
+    let progress = Progress::begin(progress_mode, "reading the backup's journal");
     let index = bucket.run(async |it| it.read_journal_index(&cluster_id).await);
     let index = index.map_err(|error| source.explain(&error))?;
     drop(progress);
 
     let mut table = Table::new(&["TOPIC", "ID", "DELETED", "PARTITIONS", "SIZE"]);
-    for (it, remains) in deleted.iter().zip(measure(source, &cluster_id, &index, &deleted, signs)?) {
+    for (it, remains) in deleted.iter().zip(measure(source, &cluster_id, &index, &deleted, progress_mode)?) {
         let size = match remains {
             Remains::Bytes(size_bytes) => bytes(size_bytes),
             Remains::Purged => "purged".to_owned(),
@@ -88,7 +88,7 @@ fn measure(
     cluster_id: &str,
     index: &Index,
     deleted: &[DeletedTopic],
-    signs: Signs,
+    progress_mode: ProgressMode,
 ) -> Result<Vec<Remains>, Failure> {
     let partitions = deleted.iter().enumerate().flat_map(|(at, it)| {
         super::contents::remote_partitions(cluster_id, &it.topic).map(move |partition| (at, partition))
@@ -96,7 +96,7 @@ fn measure(
     let (partitions, connect) = (Vec::from_iter(partitions), || source.connect());
 
     let totals = Mutex::new(vec![Remains::Bytes(0); deleted.len()]);
-    workers::run(signs, "reading manifests", &partitions, connect, |bucket, (at, partition), _| {
+    workers::run(progress_mode, "reading manifests", &partitions, connect, |bucket, (at, partition), _| {
         let found = bucket.run(async |it| it.find_backup_log(index, partition.clone()).await);
         let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
         totals[*at] = match (found, totals[*at]) {

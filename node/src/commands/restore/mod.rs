@@ -27,7 +27,7 @@ mod workers;
 use clap::Args;
 use cli::failure::Outcome;
 use cli::io::Io;
-use cli::options::{ClusterArgs, signs};
+use cli::options::{ClusterArgs, progress_mode};
 use client::time;
 use protocol::Uuid;
 use source::Source;
@@ -120,7 +120,7 @@ pub(crate) struct RestoreArgs {
 
 impl RestoreArgs {
     pub(super) fn run(&self, io: &mut Io<'_>) -> Outcome {
-        let source = Source::configure(self.file.clone(), self.bucket.as_deref(), signs(io))?;
+        let source = Source::configure(self.file.clone(), self.bucket.as_deref(), progress_mode(io))?;
         if !self.new_history {
             source.cipher()?;
         }
@@ -148,7 +148,7 @@ impl RestoreArgs {
 
 /// A time in the future is usually a local time without its zone.
 fn past_time(text: &str) -> Result<i64, String> {
-    match time::moment_or_ago(text).map_err(|error| error.to_string())? {
+    match time::parse_timestamp_or_ago(text).map_err(|error| error.to_string())? {
         at_ms if at_ms <= time::now_ms() => Ok(at_ms),
         at_ms => Err(format!("{} is in the future; add the time's zone, such as +02:00", time::text(at_ms))),
     }

@@ -13,10 +13,10 @@ use super::{RestoreArgs, running, workers};
 use broker::internal::BucketStep;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::signs;
-use cli::progress::{Progress, Signs};
+use cli::options::progress_mode;
+use cli::progress::{Progress, ProgressMode};
 use client::admin::tiers::Scope;
-use client::{At, Isolation, TopicPartition};
+use client::{Isolation, OffsetSpec, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
@@ -41,7 +41,7 @@ struct Inheritance {
 }
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
-    let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
+    let (settings, progress_mode) = (Target::settings(&args.cluster, io)?, progress_mode(io));
     let (mut target, bucket) = (Target::connect(&settings)?, source.connect()?);
     let reports = running::reports(&mut target, Scope::Totals)?;
     let old = running::require_directory(&reports)?;
@@ -65,11 +65,11 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let (mut forked, mut inheritance) = (None, Inheritance::default());
     loop {
         // An upload that was in flight may end meanwhile.
-        let ends = await_ends(&mut target, &old, signs)?;
+        let ends = await_ends(&mut target, &old, progress_mode)?;
         if forked.as_ref() == Some(&ends) {
             break;
         }
-        inheritance = fork(source, &settings, &ends, &new, signs)?;
+        inheritance = fork(source, &settings, &ends, &new, progress_mode)?;
         forked = Some(ends);
     }
     running::send(&mut target, &BucketStep::Continue(new.clone()))?;
@@ -90,8 +90,9 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
 }
 
 /// Waits until every broker has stopped its uploads, and every tiered partition has a leader.
-fn await_ends(target: &mut Target, directory: &str, signs: Signs) -> Result<Ends, Failure> {
-    let (_progress, started) = (Progress::begin(signs, "waiting for the leaders of tiered partitions"), Instant::now());
+fn await_ends(target: &mut Target, directory: &str, progress_mode: ProgressMode) -> Result<Ends, Failure> {
+    let (_progress, started) =
+        (Progress::begin(progress_mode, "waiting for the leaders of tiered partitions"), Instant::now());
     loop {
         let (reports, mut ends) = (running::reports(target, Scope::AllTopics).map_err(stopped)?, Ends::new());
         for it in reports.iter().flat_map(|report| &report.partitions) {
@@ -118,35 +119,42 @@ fn fork(
     settings: &client::Settings,
     ends: &Ends,
     directory: &str,
-    signs: Signs,
+    progress_mode: ProgressMode,
 ) -> Result<Inheritance, Failure> {
     let (inheritance, connect) =
         (Mutex::new(Inheritance::default()), || Ok((Target::connect(settings)?, source.connect()?)));
-    workers::run(signs, "forking tiered partitions", &Vec::from_iter(ends), connect, |(target, bucket), job, _| {
-        let (remote, uploaded) = *job;
-        let kept = bucket.run(async |it| it.fork_manifest(remote, directory, uploaded.clone()).await);
-        let kept = kept.map_err(|error| source.explain(&error))?;
-        if !kept.is_empty() {
-            let mut heir = remote.clone();
-            heir.topic.cluster_id = directory.into();
-            let topics = bucket.run(async |it| it.extent_directories(&heir).await);
-            let topics = topics.map_err(|error| source.explain(&error))?;
-            let roots = topics.iter().filter_map(|it| it.split('/').next()).filter(|root| *root != directory);
-            inheritance.lock().unwrap_or_else(PoisonError::into_inner).directories.extend(roots.map(str::to_owned));
-        }
+    workers::run(
+        progress_mode,
+        "forking tiered partitions",
+        &Vec::from_iter(ends),
+        connect,
+        |(target, bucket), job, _| {
+            let (remote, uploaded) = *job;
+            let kept = bucket.run(async |it| it.fork_manifest(remote, directory, uploaded.clone()).await);
+            let kept = kept.map_err(|error| source.explain(&error))?;
+            if !kept.is_empty() {
+                let mut heir = remote.clone();
+                heir.topic.cluster_id = directory.into();
+                let topics = bucket.run(async |it| it.extent_directories(&heir).await);
+                let topics = topics.map_err(|error| source.explain(&error))?;
+                let roots = topics.iter().filter_map(|it| it.split('/').next()).filter(|root| *root != directory);
+                inheritance.lock().unwrap_or_else(PoisonError::into_inner).directories.extend(roots.map(str::to_owned));
+            }
 
-        let partition = TopicPartition::new(&remote.topic.name, remote.index);
-        let mut offset = |at| target.retry(|it| it.offset(&partition, at, Isolation::ReadUncommitted)).map_err(stopped);
-        let (log_start, local_start) = (offset(At::Earliest)?, offset(At::EarliestLocal)?);
-        let lost_end = if kept.is_empty() { local_start } else { kept.start.min(local_start) };
-        if log_start < lost_end {
-            let loss = format!(
-                "{partition} lacks the offsets {log_start} to {}, which the old history has deleted",
-                lost_end - 1
-            );
-            inheritance.lock().unwrap_or_else(PoisonError::into_inner).losses.push(loss);
-        }
-        Ok(())
-    })?;
+            let partition = TopicPartition::new(&remote.topic.name, remote.index);
+            let mut offset =
+                |at| target.retry(|it| it.offset(&partition, at, Isolation::ReadUncommitted)).map_err(stopped);
+            let (log_start, local_start) = (offset(OffsetSpec::Earliest)?, offset(OffsetSpec::EarliestLocal)?);
+            let lost_end = if kept.is_empty() { local_start } else { kept.start.min(local_start) };
+            if log_start < lost_end {
+                let loss = format!(
+                    "{partition} lacks the offsets {log_start} to {}, which the old history has deleted",
+                    lost_end - 1
+                );
+                inheritance.lock().unwrap_or_else(PoisonError::into_inner).losses.push(loss);
+            }
+            Ok(())
+        },
+    )?;
     Ok(inheritance.into_inner().unwrap_or_else(PoisonError::into_inner))
 }

@@ -6,7 +6,7 @@ use super::source::Source;
 use super::stored_log::StoredLog;
 use super::workers::{self, Phase};
 use cli::failure::{Failure, Outcome};
-use cli::progress::Signs;
+use cli::progress::ProgressMode;
 use std::ops::Range;
 use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -32,12 +32,12 @@ impl Pass<'_> {
 /// it has reached, so that a resumed restore downloads only what it lacks. Returns the total of [`Phase::add_bytes`].
 pub(super) fn run<Connections>(
     (source, contents): (&Source, &Contents),
-    (signs, what): (Signs, &'static str),
+    (progress_mode, what): (ProgressMode, &'static str),
     logs: &[(&StoredLog, i64)],
     connect: impl Fn() -> Result<Connections, Failure> + Sync,
     work: impl Fn(&mut Connections, &Pass<'_>, &Phase) -> Result<i64, Failure> + Sync,
 ) -> Result<u64, Failure> {
-    let phase = Phase::begin(signs, what, logs.len());
+    let phase = Phase::begin(progress_mode, what, logs.len());
     let reached = Vec::from_iter(logs.iter().map(|(_, start)| AtomicI64::new(*start)));
     let advance = |ends: &[(usize, i64)], journal: &Downloaded, is_first: bool| -> Outcome {
         workers::spread(ends, &connect, |connections, &(at, end)| {

@@ -13,10 +13,10 @@ use broker::internal::BucketStep;
 use bucket::BlockingService;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::signs;
-use cli::progress::{Progress, Signs, counted};
+use cli::options::progress_mode;
+use cli::progress::{Progress, ProgressMode, counted};
 use client::admin::tiers::Scope;
-use client::{At, Isolation, Settings, TopicPartition, Topics, time};
+use client::{Isolation, OffsetSpec, Settings, TopicPartition, Topics, time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -39,11 +39,11 @@ struct Doomed {
 }
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
-    let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
+    let (settings, progress_mode) = (Target::settings(&args.cluster, io)?, progress_mode(io));
     let (mut target, bucket) = (Target::connect(&settings)?, source.connect()?);
     let directory = running::require_directory(&running::reports(&mut target, Scope::Totals)?)?;
     let backup = source.read(&bucket, &directory)?;
-    let doomed = Doomed::find(source, &bucket, (&mut target, &settings), &directory, &backup, signs)?;
+    let doomed = Doomed::find(source, &bucket, (&mut target, &settings), &directory, &backup, progress_mode)?;
     let count = counted(doomed.keys.values().map(|keys| keys.len() as u64).sum(), "object");
 
     if args.dry_run {
@@ -55,8 +55,8 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         running::send(&mut target, &BucketStep::BeginPurge)?;
         io.notice("this takes a few minutes, because objects are deleted only after file.delete.delay.ms");
         let interval = Duration::from_millis(backup.head.writer.interval_ms);
-        let erased = await_restore_point(&mut target, interval, signs)
-            .and_then(|()| doomed.await_erasure(source, &bucket, &directory, interval, signs));
+        let erased = await_restore_point(&mut target, interval, progress_mode)
+            .and_then(|()| doomed.await_erasure(source, &bucket, &directory, interval, progress_mode));
         running::send(&mut target, &BucketStep::EndPurge)?;
         erased?;
         writeln!(io.out, "Erased or replaced {count} in {directory}/. A restore can go back to now at most.")?;
@@ -75,7 +75,7 @@ impl Doomed {
         (target, settings): (&mut Target, &Settings),
         directory: &str,
         backup: &Backup,
-        signs: Signs,
+        progress_mode: ProgressMode,
     ) -> Result<Doomed, Failure> {
         let mut doomed = Doomed::default();
         for (listed, suffix) in
@@ -100,7 +100,7 @@ impl Doomed {
 
         let (doomed, connect) = (Mutex::new(doomed), || Ok((Target::connect(settings)?, source.connect()?)));
         workers::run(
-            signs,
+            progress_mode,
             "looking for deleted records",
             &partitions,
             connect,
@@ -116,7 +116,7 @@ impl Doomed {
 
                 let partition = TopicPartition::new(&topic.name, remote.index);
                 let log_start = target
-                    .retry(|it| it.offset(&partition, At::Earliest, Isolation::ReadUncommitted))
+                    .retry(|it| it.offset(&partition, OffsetSpec::Earliest, Isolation::ReadUncommitted))
                     .map_err(stopped)?;
                 let replaceable = match (is_tiered(topic), topic.is_compacted) {
                     (true, _) => Replaceable::Nothing,
@@ -158,9 +158,9 @@ impl Doomed {
         bucket: &BlockingService,
         directory: &str,
         interval: Duration,
-        signs: Signs,
+        progress_mode: ProgressMode,
     ) -> Outcome {
-        let (journal, progress) = (keys::journal_directory(directory), Progress::begin(signs, "purging"));
+        let (journal, progress) = (keys::journal_directory(directory), Progress::begin(progress_mode, "purging"));
         let mut directories = Vec::from_iter(&self.keys);
         directories.sort_by_key(|(listed, _)| **listed == journal);
 
@@ -181,7 +181,7 @@ impl Doomed {
                 } else if progressed.elapsed() > STALL_MIN.max(interval * STALL_INTERVALS) {
                     return Err(stalled(&format!("{first} is still in the bucket")));
                 }
-                progress.say(format!("waiting for {} in {listed}", counted(count as u64, "object")));
+                progress.set_message(format!("waiting for {} in {listed}", counted(count as u64, "object")));
                 std::thread::sleep(interval / 2);
             }
         }
@@ -190,8 +190,8 @@ impl Doomed {
 }
 
 /// Only a cluster that owns its history gets a new restore point. A copy must not purge the original's journal.
-fn await_restore_point(target: &mut Target, interval: Duration, signs: Signs) -> Outcome {
-    let (_progress, started) = (Progress::begin(signs, "waiting for a restore point"), Instant::now());
+fn await_restore_point(target: &mut Target, interval: Duration, progress_mode: ProgressMode) -> Outcome {
+    let (_progress, started) = (Progress::begin(progress_mode, "waiting for a restore point"), Instant::now());
     loop {
         std::thread::sleep(interval / 2);
         let waited = started.elapsed();

@@ -10,8 +10,8 @@ use bucket::BlockingService;
 use cli::exit::Exit;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::signs;
-use cli::progress::Signs;
+use cli::options::progress_mode;
+use cli::progress::ProgressMode;
 use client::time;
 use std::sync::{Mutex, PoisonError};
 use tiering::backup::Claim;
@@ -19,7 +19,7 @@ use tiering::request::{Failure as BucketFailure, RemotePartition};
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
     let Some(old_id) = args.from.as_deref() else { unreachable!("--release-claim requires --from") };
-    let (bucket, signs) = (source.connect()?, signs(io));
+    let (bucket, progress_mode) = (source.connect()?, progress_mode(io));
     let head = source.head(&bucket, old_id).map_err(|failure| match failure.exit {
         Exit::NotFound => {
             failure.hint(format!("if it was deleted, disable and enable {BACKUP_ENABLE} in its cluster first"))
@@ -28,7 +28,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     })?;
 
     // A backup that was deleted and begun again has no claim, but its manifests may.
-    let partitions = claimed_partitions(source, &bucket, old_id, signs)?;
+    let partitions = claimed_partitions(source, &bucket, old_id, progress_mode)?;
     if head.claim.is_none() && partitions.is_empty() {
         return Ok(writeln!(io.out, "The backup of cluster {old_id} is not claimed. Nothing was changed.")?);
     }
@@ -37,12 +37,12 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         if !has_heirs_backup && !partitions.is_empty() {
             return Err(refusal(old_id, "no backup shows whether the restored cluster still runs"));
         }
-        check_no_other_writer(source, &bucket, old_id, signs)?;
+        check_no_other_writer(source, &bucket, old_id, progress_mode)?;
     }
 
     // The head comes last, so that a run after an interruption still finds the claim.
     let connect = || source.connect();
-    workers::run(signs, "releasing tiered partitions", &partitions, connect, |bucket, partition, _| {
+    workers::run(progress_mode, "releasing tiered partitions", &partitions, connect, |bucket, partition, _| {
         bucket.run(async |it| it.release_manifest(partition).await).map_err(|error| source.explain(&error))
     })?;
     if let Some(Claim { cluster_id: new_id, claimed_ms }) = &head.claim {
@@ -67,12 +67,12 @@ fn claimed_partitions(
     source: &Source,
     bucket: &BlockingService,
     old_id: &str,
-    signs: Signs,
+    progress_mode: ProgressMode,
 ) -> Result<Vec<RemotePartition>, Failure> {
     let topics = source.read(bucket, old_id)?.snapshot.topics;
     let tiered = topics.iter().filter(|topic| is_tiered(topic)).flat_map(|topic| remote_partitions(old_id, topic));
     let (tiered, claimed, connect) = (Vec::from_iter(tiered), Mutex::new(Vec::new()), || source.connect());
-    workers::run(signs, "checking tiered partitions", &tiered, connect, |bucket, partition, _| {
+    workers::run(progress_mode, "checking tiered partitions", &tiered, connect, |bucket, partition, _| {
         match bucket.run(async |it| it.is_manifest_claimed(partition).await) {
             Ok(true) => claimed.lock().unwrap_or_else(PoisonError::into_inner).push(partition.clone()),
             // No leader can continue a damaged manifest either, and it must not hold up the others.
@@ -86,11 +86,16 @@ fn claimed_partitions(
 
 /// Fails if another cluster writes a backup to the bucket. Any of them may be an heir, since a forced restore replaces
 /// the claim of an earlier one.
-fn check_no_other_writer(source: &Source, bucket: &BlockingService, old_id: &str, signs: Signs) -> Outcome {
+fn check_no_other_writer(
+    source: &Source,
+    bucket: &BlockingService,
+    old_id: &str,
+    progress_mode: ProgressMode,
+) -> Outcome {
     let ids = bucket.run(async |it| it.list_backups().await).map_err(|error| source.explain(&error))?;
     for id in ids.iter().filter(|id| *id != old_id) {
         let head = source.head(bucket, id)?;
-        if head.claim.is_none() && is_writing(source, bucket, id, &head, signs)? {
+        if head.claim.is_none() && is_writing(source, bucket, id, &head, progress_mode)? {
             return Err(refusal(
                 old_id,
                 &format!("cluster {id} still runs, and may have been restored from this backup"),

@@ -5,7 +5,7 @@ use super::target::Target;
 use broker::metadata::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use cli::failure::Failure;
 use cli::io::Io;
-use cli::options::signs;
+use cli::options::progress_mode;
 use cli::progress::{Progress, counted};
 use client::admin::configs::resource::{Kind, Resource};
 use client::admin::quorum;
@@ -80,7 +80,7 @@ pub(super) fn await_brokers(
             }
             Choice::Wait if progress.is_none() && !down.is_empty() => {
                 io.notice(format!("waiting up to {} s for {names}: {shortfall}", DOWN_TIMEOUT.as_secs()));
-                progress = Some(Progress::begin(signs(io), format!("waiting for {names}")));
+                progress = Some(Progress::begin(progress_mode(io), format!("waiting for {names}")));
             }
             Choice::Wait => {}
         }

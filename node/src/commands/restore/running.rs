@@ -31,7 +31,7 @@ pub(super) fn require_directory(reports: &[Report]) -> Result<String, Failure> {
 pub(super) fn send(target: &mut Target, step: &BucketStep) -> Outcome {
     metadata::send_encoded(target, vec![step.encode()], Mode::Apply, "the cluster").map_err(|error| {
         match error.code() {
-            Some(ErrorCode::PolicyViolation) => Failure::failed(error.words()),
+            Some(ErrorCode::PolicyViolation) => Failure::failed(error.broker_message()),
             _ => Failure::from(error),
         }
     })

@@ -7,7 +7,7 @@ use broker::internal::{BACKUP_PASSWORD, REMOTE_STORAGE_URL, SnapshotCipher};
 use bucket::{BlockingService, Settings, Store};
 use cli::exit::Exit;
 use cli::failure::Failure;
-use cli::progress::{Progress, Signs};
+use cli::progress::{Progress, ProgressMode};
 use client::time;
 use std::path::PathBuf;
 use tiering::backup::{Backup, Head};
@@ -28,12 +28,16 @@ pub(super) struct Source {
     location: [String; 2],
     /// `None` without a password.
     cipher: Option<SnapshotCipher>,
-    signs: Signs,
+    progress_mode: ProgressMode,
 }
 
 impl Source {
     /// `url` overrides the bucket in the file.
-    pub(super) fn configure(file: Option<PathBuf>, url: Option<&str>, signs: Signs) -> Result<Source, Failure> {
+    pub(super) fn configure(
+        file: Option<PathBuf>,
+        url: Option<&str>,
+        progress_mode: ProgressMode,
+    ) -> Result<Source, Failure> {
         let overrides = Vec::from_iter(url.map(|url| format!("{REMOTE_STORAGE_URL}={url}")));
         let config = Config::load(&StartArgs { properties: file, overrides, ..StartArgs::default() })
             .map_err(|error| Failure::usage(error.to_string()))?;
@@ -44,7 +48,7 @@ impl Source {
         let passwords = [std::env::var(PASSWORD_VARIABLE).ok(), config.statics.get(BACKUP_PASSWORD).cloned()];
         let password = passwords.into_iter().flatten().find(|it| !it.trim().is_empty());
         let location = location(|key| config.statics.get(key).cloned());
-        Ok(Source { settings, location, cipher: password.as_deref().map(SnapshotCipher::new), signs })
+        Ok(Source { settings, location, cipher: password.as_deref().map(SnapshotCipher::new), progress_mode })
     }
 
     pub(super) fn cipher(&self) -> Result<&SnapshotCipher, Failure> {
@@ -72,7 +76,7 @@ impl Source {
         from: Option<&str>,
         is_candidate: &dyn Fn(&str, &Head) -> bool,
     ) -> Result<String, Failure> {
-        let _progress = Progress::begin(self.signs, format!("looking for backups in {}", self.settings));
+        let _progress = Progress::begin(self.progress_mode, format!("looking for backups in {}", self.settings));
         let ids = bucket.run(async |it| it.list_backups().await).map_err(|error| self.explain(&error))?;
         if let Some(id) = ids.iter().find(|id| from == Some(id.as_str())) {
             return Ok(id.clone());
@@ -110,7 +114,7 @@ impl Source {
 
     /// A cluster's latest restore point.
     pub(super) fn read(&self, bucket: &BlockingService, cluster_id: &str) -> Result<Backup, Failure> {
-        let _progress = Progress::begin(self.signs, format!("reading the backup of cluster {cluster_id}"));
+        let _progress = Progress::begin(self.progress_mode, format!("reading the backup of cluster {cluster_id}"));
         let cipher = self.cipher()?;
         let backup = bucket.run(async |it| it.read_backup(cluster_id, cipher).await);
         backup.map_err(|error| self.explain(&error))?.ok_or_else(|| {
@@ -127,7 +131,7 @@ impl Source {
         at_ms: Option<i64>,
     ) -> Result<(Backup, Option<PastBackup>), Failure> {
         let Some(at_ms) = at_ms else { return Ok((self.read(bucket, cluster_id)?, None)) };
-        let _progress = Progress::begin(self.signs, format!("reading the backup of cluster {cluster_id}"));
+        let _progress = Progress::begin(self.progress_mode, format!("reading the backup of cluster {cluster_id}"));
         let cipher = self.cipher()?;
         let past = bucket.run(async |it| it.read_backup_at(cluster_id, at_ms, cipher).await);
         if let Some(past) = past.map_err(|error| self.explain(&error))? {

@@ -5,10 +5,10 @@ use broker::internal::RESTORE_CLIENT_ID;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::options::ClusterArgs;
-use cli::progress::Signs;
+use cli::progress::ProgressMode;
 use client::admin::records::{Until, purge};
 use client::admin::transactions::partitions::{Replica, producers_of};
-use client::{At, Client, Cluster, Error, Isolation, ProduceTo, Produced, Settings, TopicPartition, Topics};
+use client::{Client, Cluster, Error, Isolation, OffsetSpec, ProduceTo, Produced, Settings, TopicPartition, Topics};
 use client::{produce_request, time};
 use protocol::ErrorCode;
 use protocol::batch::{Marker, NO_TIMESTAMP, iter_batches, patch};
@@ -39,7 +39,7 @@ impl Target {
     /// The settings for [`Target::connect`]. The phases show their own progress.
     pub(super) fn settings(args: &ClusterArgs, io: &mut Io<'_>) -> Result<Settings, Failure> {
         let (settings, _) = args.settings(io, &[])?;
-        Ok(Settings { client_id: RESTORE_CLIENT_ID.to_owned(), signs: Signs::None, ..settings })
+        Ok(Settings { client_id: RESTORE_CLIENT_ID.to_owned(), signs: ProgressMode::None, ..settings })
     }
 
     pub(super) fn connect(settings: &Settings) -> Result<Target, Failure> {
@@ -133,7 +133,12 @@ impl Target {
     }
 
     /// One offset of a partition, from its leader.
-    pub(super) fn offset(&mut self, partition: &TopicPartition, at: At, isolation: Isolation) -> Result<i64, Error> {
+    pub(super) fn offset(
+        &mut self,
+        partition: &TopicPartition,
+        at: OffsetSpec,
+        isolation: Isolation,
+    ) -> Result<i64, Error> {
         self.load_metadata(partition)?;
         let wanted = [(partition.topic.as_str(), partition.partition, at)];
         let found = self.client.list_offsets(&self.cached, &wanted, isolation)?.pop();
@@ -141,7 +146,7 @@ impl Target {
     }
 
     fn position(&mut self, partition: &TopicPartition) -> Result<Position, Error> {
-        let end = self.offset(partition, At::Latest, Isolation::Appended)?;
+        let end = self.offset(partition, OffsetSpec::Latest, Isolation::Appended)?;
         let partitions = &self.cached.require(&partition.topic)?.partitions;
         let state = partitions.iter().find(|it| it.index == partition.partition);
         let position = state.and_then(|it| Some(Position { end, leader_epoch: it.leader_epoch, leader: it.leader? }));
@@ -161,7 +166,7 @@ impl Target {
 
     /// An append that timed out, or that an earlier run made, may be on the leader alone.
     fn check_committed(&mut self, partition: &TopicPartition, position: Position) -> Result<(), Error> {
-        if self.offset(partition, At::Latest, Isolation::ReadUncommitted)? >= position.end {
+        if self.offset(partition, OffsetSpec::Latest, Isolation::ReadUncommitted)? >= position.end {
             return Ok(());
         }
         Err(Error::refused(ErrorCode::NotEnoughReplicas, partition.to_string()))

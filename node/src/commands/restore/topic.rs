@@ -15,12 +15,12 @@ use broker::internal::BackupCut;
 use bucket::BlockingService;
 use cli::failure::{Failure, Outcome};
 use cli::io::Io;
-use cli::options::signs;
+use cli::options::progress_mode;
 use cli::progress::{Progress, bytes, counted};
 use client::admin::configs::resource::{Change, Kind, Resource};
 use client::admin::tiers::Scope;
 use client::admin::topics::change::{self, NewTopic};
-use client::{At, Error, Isolation, TopicPartition, Topics};
+use client::{Error, Isolation, OffsetSpec, TopicPartition, Topics};
 use protocol::batch::{BatchView, Marker, iter_batches, patch, set_producer_id};
 use protocol::btree::CollectBTree;
 use protocol::region::revoked_from;
@@ -53,18 +53,19 @@ enum Stage {
 }
 
 pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outcome {
-    let (settings, signs) = (Target::settings(&args.cluster, io)?, signs(io));
+    let (settings, progress_mode) = (Target::settings(&args.cluster, io)?, progress_mode(io));
     let (mut target, bucket) = (Target::connect(&settings)?, source.connect()?);
     let cluster = target.client.metadata(Topics::None)?;
 
     // The cluster's own backup is the obvious one for a topic that it has deleted.
-    let progress = Progress::begin(signs, "looking for this cluster's backup");
+    let progress = Progress::begin(progress_mode, "looking for this cluster's backup");
     let directory = running::reports(&mut target, Scope::Totals).ok().and_then(|reports| running::directory(&reports));
     let own = directory.or(cluster.id).filter(|id| source.head(&bucket, id).is_ok_and(|head| head.point.is_some()));
     drop(progress);
     let is_candidate = |_: &str, head: &Head| head.point.is_some() && head.claim.is_none();
     let old_id = source.choose(&bucket, args.from.as_deref().or(own.as_deref()), &is_candidate)?;
-    let OneTopic { backup, mut topic, contents, cut } = Contents::of_topic(source, &bucket, &old_id, args, signs)?;
+    let OneTopic { backup, mut topic, contents, cut } =
+        Contents::of_topic(source, &bucket, &old_id, args, progress_mode)?;
     report::print_backup(&backup, &contents, io)?;
     report::print_namesakes(&backup, &topic, io)?;
     topic.replication_factor = replicas::await_brokers(&mut target, &[&topic], &[], args, io)?;
@@ -85,17 +86,22 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
             || Mutex::new(step_bytes.map(|step_bytes| Backlog { step_bytes, size_bytes: 0, step_ends: [0, 0] }));
         let backlogs = logs.iter().map(|log| (log.key, backlog())).collect_map();
         let (starts, what) = (Vec::from_iter(logs.iter().map(|log| (*log, 0))), "copying partitions");
-        size_bytes =
-            passes::run((source, &contents), (signs, what), &starts, connect, |(target, bucket), pass, phase| {
+        size_bytes = passes::run(
+            (source, &contents),
+            (progress_mode, what),
+            &starts,
+            connect,
+            |(target, bucket), pass, phase| {
                 let mut backlog = backlogs[&pass.log.key].lock().unwrap_or_else(PoisonError::into_inner);
                 let revoked = cut.as_ref().map(|cut| revoked_producers(cut, pass.log)).unwrap_or_default();
                 copy(target, source, bucket, (pass, &partition_of(pass.log), &revoked), backlog.as_mut(), phase)
-            })?;
+            },
+        )?;
         let finish = [Change::Set(MIRROR_SOURCE.to_owned(), format!("{mark}{COPIED}"))];
         target.retry(|target| resource.change(&mut target.client, &finish, false)).map_err(stopped)?;
     }
 
-    workers::run(signs, "aborting open transactions", &logs, connect, |(target, _), log, _| {
+    workers::run(progress_mode, "aborting open transactions", &logs, connect, |(target, _), log, _| {
         target.abort_open_transactions(&partition_of(log))
     })?;
     let release = [Change::Delete(MIRROR_SOURCE.to_owned())];
@@ -274,8 +280,8 @@ impl Backlog {
         // The segment with `older` is sealed by now. An open transaction can hold its upload back until more is copied.
         let mut offset = |at, isolation| target.retry(|it| it.offset(partition, at, isolation)).map_err(stopped);
         let started = Instant::now();
-        while offset(At::Latest, Isolation::ReadCommitted)? >= newer
-            && offset(At::EarliestPendingUpload, Isolation::ReadUncommitted)?.max(0) < older
+        while offset(OffsetSpec::Latest, Isolation::ReadCommitted)? >= newer
+            && offset(OffsetSpec::EarliestPendingUpload, Isolation::ReadUncommitted)?.max(0) < older
         {
             if started.elapsed() > UPLOAD_TIMEOUT {
                 return Err(Failure::failed(format!("the leader of {partition} does not upload to its bucket"))

@@ -1,7 +1,7 @@
 //! Runs one job per partition or group on a few threads, which hides the latencies of the bucket and of commits.
 
 use cli::failure::{Failure, Outcome};
-use cli::progress::{Progress, Signs, bytes};
+use cli::progress::{Progress, ProgressMode, bytes};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
@@ -18,8 +18,8 @@ pub(super) struct Phase {
 }
 
 impl Phase {
-    pub(super) fn begin(signs: Signs, what: &'static str, job_count: usize) -> Phase {
-        let progress = Progress::begin(signs, what);
+    pub(super) fn begin(progress_mode: ProgressMode, what: &'static str, job_count: usize) -> Phase {
+        let progress = Progress::begin(progress_mode, what);
         Phase { what, progress, job_count, done_count: AtomicUsize::new(0), size_bytes: AtomicU64::new(0) }
     }
 
@@ -42,19 +42,19 @@ impl Phase {
     fn show(&self) {
         let (done_count, size_bytes) = (self.done_count.load(Relaxed), self.size_bytes.load(Relaxed));
         let size = if size_bytes > 0 { format!(", {}", bytes(size_bytes)) } else { String::new() };
-        self.progress.say(format!("{}: {done_count} of {}{size}", self.what, self.job_count));
+        self.progress.set_message(format!("{}: {done_count} of {}{size}", self.what, self.job_count));
     }
 }
 
 /// [`spread`] with a progress line. Returns the total of [`Phase::add_bytes`].
 pub(super) fn run<Job: Sync, Connections>(
-    signs: Signs,
+    progress_mode: ProgressMode,
     what: &'static str,
     jobs: &[Job],
     connect: impl Fn() -> Result<Connections, Failure> + Sync,
     work: impl Fn(&mut Connections, &Job, &Phase) -> Outcome + Sync,
 ) -> Result<u64, Failure> {
-    let phase = Phase::begin(signs, what, jobs.len());
+    let phase = Phase::begin(progress_mode, what, jobs.len());
     spread(jobs, connect, |connections, job| work(connections, job, &phase).map(|()| phase.finish_job()))?;
     Ok(phase.size_bytes())
 }

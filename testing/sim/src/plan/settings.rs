@@ -132,7 +132,7 @@ impl Plan {
         if self.far_nodes > 0 && voters.len() == 1 {
             statics.extend(values([AUTHORIZER, ("allow.everyone.if.no.acl.found", "true")]));
         }
-        if self.has(Feature::Rules) {
+        if self.has(Feature::Acls) {
             statics.extend(values([AUTHORIZER, ("super.users", ANONYMOUS)]));
         }
         let host =
@@ -154,7 +154,7 @@ impl Plan {
         broker.cluster_id = Some(format!("a-simulated-cluster-0{}", self.region_of(id)));
         // A single node starts as its users start it, without quorum settings.
         broker.cluster = (!self.is_single()).then_some(cluster);
-        if self.has(Feature::Rules) {
+        if self.has(Feature::Acls) {
             add_sasl_listener(&mut broker, SocketAddr::new(ip, SASL_PORT));
         }
         broker.producer_epoch_max = pick(rng, &[5, broker.producer_epoch_max]);
@@ -170,7 +170,7 @@ impl Plan {
             log_limits.segment_bytes_max = pick(own, &[8 << 10, 8 << 10, 32 << 10]);
             log_limits.retention_check_ms = pick(own, &[200, 1_000]);
         }
-        let folders = if self.has(Feature::Folders) { pick(own, &[2, 3]) } else { 1 };
+        let folders = if self.has(Feature::LogDirMoves) { pick(own, &[2, 3]) } else { 1 };
         let quic = self.has(Feature::Quic).then(|| self.congestion());
         Setup {
             shards: 1,

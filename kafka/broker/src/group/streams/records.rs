@@ -133,7 +133,11 @@ fn tasks_of(entry: &AssignedTaskIds<'_>) -> impl Iterator<Item = Task> {
 }
 
 pub(super) fn whole_member(group: &GroupId, id: &MemberId, state: &StreamsMember) -> [GroupRecord; 3] {
-    [member(group, id, &state.metadata), target_assignment(group, id, &state.target), current_assignment(group, id, &state.current)]
+    [
+        member(group, id, &state.metadata),
+        target_assignment(group, id, &state.target),
+        current_assignment(group, id, &state.current),
+    ]
 }
 
 pub(super) fn snapshot(group: &GroupId, state: &StreamsGroup) -> Vec<GroupRecord> {

@@ -1,6 +1,6 @@
 //! Lends free memory to the shards' read caches, and takes it back when the machine or the cgroup runs short.
 
-use crate::machine;
+use crate::{machine, sys};
 use broker::config::Values;
 use engine::internal::CacheBudget;
 use engine::io::Waker;
@@ -16,6 +16,9 @@ const MEMORY_DIVISOR: u64 = 4;
 
 /// The most that they borrow, in bytes. Each large buffer is a mapping, of which Linux allows a process 65,530.
 const BYTES_MAX: u64 = 32 << 30;
+
+/// Memory goes back to the system once the caches have returned this many bytes, or all that they had borrowed.
+const RELEASE_BYTES_MIN: usize = 32 << 20;
 
 /// How often the free memory is read while any is borrowed.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -59,11 +62,20 @@ pub(crate) fn lend(budget: Arc<CacheBudget>, policy: CachePolicy) -> io::Result<
     }
     let watch = move || {
         budget.wake_on_demand(Arc::new(Unpark(thread::current())));
+        let mut peak_bytes = 0;
         loop {
             let limit = policy.limit_bytes(machine::available_bytes(), budget.borrowed_bytes() as u64);
             budget.set_limit(usize::try_from(limit).unwrap_or(usize::MAX));
             thread::sleep(INTERVAL);
-            if budget.borrowed_bytes() == 0 {
+
+            // The allocator would keep what the caches have freed until its next use.
+            let borrowed_bytes = budget.borrowed_bytes();
+            peak_bytes = borrowed_bytes.max(peak_bytes);
+            if peak_bytes - borrowed_bytes >= RELEASE_BYTES_MIN.min(peak_bytes.max(1)) {
+                sys::release_free_memory();
+                peak_bytes = borrowed_bytes;
+            }
+            if borrowed_bytes == 0 {
                 thread::park();
             }
         }

@@ -35,9 +35,12 @@ pub(super) const DROP_TIMEOUT_MS: u64 = 1000;
 /// buffers until they are acknowledged or this expires.
 pub(super) const ZERO_COPY_LINGER_MS: u32 = 1000;
 
-/// The smallest slice that is spliced into a socket, in bytes. It takes three more system calls than a copy, and keeps a
-/// whole huge page alive until the peer has read it.
-pub(super) const SPLICE_BYTES_MIN: usize = 128 << 10;
+/// The smallest slice that is spliced into a socket, in bytes. It takes a few more system calls than a copy.
+pub(super) const SPLICE_BYTES_MIN: usize = 256 << 10;
+
+/// Slices are copied while a socket's send queue has more than this many bytes. A spliced slice keeps up to two huge
+/// pages alive, on no budget, so this bounds what a peer that stops reading can pin.
+pub(super) const SPLICE_QUEUE_BYTES_MAX: usize = 2 << 20;
 
 /// The size of a driver's pipe, in bytes: the most that an unprivileged process gets by default.
 pub(super) const PIPE_BYTES: i32 = 1 << 20;

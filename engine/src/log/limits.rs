@@ -85,6 +85,9 @@ pub(crate) const CACHE_EVICTIONS_MAX: usize = 64;
 pub(crate) const SLOW_MAPPING_BYTES_PER_S: u64 = 1_000_000_000;
 pub(crate) const SLOW_MAPPING_MS: u64 = 5000;
 
+/// A smaller mapping gets as much time as one of this size, so that an interrupt does not make it slow.
+pub(crate) const SLOW_MAPPING_BYTES_MIN: usize = 128 << 10;
+
 /// How long a shard counts as contended, in milliseconds. A busy log fills a chunk in less.
 pub(crate) const CONTENTION_MS: u64 = 100;
 

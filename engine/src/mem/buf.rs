@@ -58,7 +58,7 @@ impl Buf {
 
     /// As [`Buf::with_capacity`], and counted on `gauge` until the buffer and all its slices are dropped.
     pub fn counted(bytes: usize, gauge: &super::Gauge) -> Buf {
-        let mut region = Region::new(bytes);
+        let region = Region::new(bytes);
         region.count_on(gauge);
         Buf { ptr: region.ptr(), len: 0, capacity: bytes, origin: Origin::Pool(region) }
     }

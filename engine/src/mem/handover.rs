@@ -1,10 +1,10 @@
 //! Decides when a buffer's pages are given to the kernel for a send without a copy, and replaces them afterwards.
 //!
 //! The kernel may read such pages at any later time, so they are unmapped when the buffer is freed, and its next user
-//! faults in new ones. That costs less than one copy with huge pages, and about three copies without. A buffer of small
-//! pages is therefore copied until it has been sent that often.
+//! faults in new ones. That costs a fraction of a copy with huge pages, and about three copies without. A buffer is
+//! therefore copied until its sends have cost about as much.
 
-use super::limits::{HUGE_PAGE, SENDS_BEFORE_HANDOVER};
+use super::limits::{HUGE_HANDOVER_DIVISOR, HUGE_PAGE, SENDS_BEFORE_HANDOVER};
 use super::region::page_bytes;
 use std::ptr::NonNull;
 use std::sync::LazyLock;
@@ -12,7 +12,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 static HAS_HUGE_PAGES: LazyLock<bool> = LazyLock::new(|| {
     let mode = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+    // SAFETY: a call without pointers.
     mode.is_ok_and(|mode| !mode.contains("[never]"))
+        && unsafe { libc::prctl(libc::PR_GET_THP_DISABLE, 0, 0, 0, 0) } != 1
 });
 
 /// The state of one allocation. Relaxed ordering suffices: the `Arc` that shares the allocation orders every access
@@ -28,10 +30,14 @@ impl Handover {
         self.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Gives up the `size` bytes at `ptr` if that is worthwhile. Returns whether they are given up.
-    pub(super) fn give(&self, ptr: NonNull<u8>, size: usize) -> bool {
-        let is_worthwhile = (size >= HUGE_PAGE && *HAS_HUGE_PAGES)
-            || self.sent_bytes.load(Ordering::Relaxed) >= size * SENDS_BEFORE_HANDOVER;
+    /// Gives up the `size` bytes at `ptr`, if that is worthwhile for a send of `send_bytes`. Returns whether they are
+    /// given up.
+    pub(super) fn give(&self, ptr: NonNull<u8>, size: usize, send_bytes: usize) -> bool {
+        let sent_bytes = self.sent_bytes.load(Ordering::Relaxed);
+        let is_worthwhile = match size >= HUGE_PAGE && *HAS_HUGE_PAGES {
+            true => sent_bytes + send_bytes >= size / HUGE_HANDOVER_DIVISOR,
+            false => sent_bytes >= size * SENDS_BEFORE_HANDOVER,
+        };
         // A page that is larger than a block may also belong to a neighbour, which would go on writing to it.
         if is_worthwhile && (ptr.as_ptr().addr() | size).is_multiple_of(page_bytes()) {
             self.is_given.store(true, Ordering::Relaxed);

@@ -21,6 +21,9 @@ pub(super) const HUGE_PAGE: usize = 2 << 20;
 /// How many times a buffer of small pages is copied into sockets before its pages are given to the kernel.
 pub(super) const SENDS_BEFORE_HANDOVER: usize = 3;
 
+/// A buffer of huge pages is given to the kernel once `1 / HUGE_HANDOVER_DIVISOR` of its size is sent.
+pub(super) const HUGE_HANDOVER_DIVISOR: usize = 8;
+
 const _: () = assert!(CLASS_MIN << (CLASSES - 1) == CLASS_MAX, "the classes must end exactly at CLASS_MAX");
 const _: () = assert!(CLASS_MAX <= POOL_BYTES_MAX, "a freed buffer of the largest class must fit an empty pool");
 const _: () = assert!(HUGE_PAGE.is_power_of_two() && HUGE_PAGE.is_multiple_of(BLOCK), "alignments must nest");

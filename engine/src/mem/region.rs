@@ -6,6 +6,7 @@ use super::limits::{BLOCK, CLASS_MAX, CLASS_MIN, HUGE_PAGE};
 use super::{poison, pool, track};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
+use std::sync::OnceLock;
 
 /// Block-aligned memory that goes back to the pool of the thread that drops it.
 pub(super) struct Region {
@@ -13,7 +14,7 @@ pub(super) struct Region {
     /// The allocated size in bytes: a size class, or whole blocks above [`CLASS_MAX`].
     size: usize,
     /// Its entry on a gauge, if any.
-    counted: Option<Counted>,
+    counted: OnceLock<Counted>,
     handover: Handover,
 }
 
@@ -30,12 +31,12 @@ impl Region {
         poison::allow(ptr.as_ptr(), bytes);
         // SAFETY: the memory is at least as large as asked.
         poison::forbid(unsafe { ptr.as_ptr().add(bytes) }, size - bytes);
-        Region { ptr, size, counted: None, handover: Handover::default() }
+        Region { ptr, size, counted: OnceLock::new(), handover: Handover::default() }
     }
 
-    /// Counts this memory on `gauge` while it lives.
-    pub(super) fn count_on(&mut self, gauge: &super::Gauge) {
-        self.counted = Some(gauge.count(self.size));
+    /// Counts this memory on `gauge` while it lives, unless it is counted already.
+    pub(super) fn count_on(&self, gauge: &super::Gauge) {
+        self.counted.get_or_init(|| gauge.count(self.size));
     }
 
     pub(super) fn ptr(&self) -> NonNull<u8> {
@@ -50,8 +51,8 @@ impl Region {
         self.handover.count_send(bytes);
     }
 
-    pub(super) fn give_pages_to_kernel(&self) -> bool {
-        self.handover.give(self.ptr, self.size)
+    pub(super) fn give_pages_to_kernel(&self, send_bytes: usize) -> bool {
+        self.handover.give(self.ptr, self.size, send_bytes)
     }
 }
 
@@ -70,6 +71,8 @@ impl Drop for Region {
 
 /// Maps the pages of the next buffer of `bytes` that this thread will take from its pool.
 pub(crate) fn prefault(bytes: usize) {
+    // A larger buffer is not pooled, so it would be unmapped again at once.
+    let bytes = bytes.min(CLASS_MAX);
     let region = Region::new(bytes);
     for at in (0..bytes).step_by(BLOCK) {
         // SAFETY: the byte is inside the region, which nothing else refers to.

@@ -140,13 +140,20 @@ impl Slice {
     /// Returns true if the kernel may keep references to this slice's pages for ever. Its whole buffer then gets new
     /// pages before it is reused. See [`handover`](super::handover) for when that is refused.
     pub(crate) fn give_pages_to_kernel(&self) -> bool {
-        self.region().is_some_and(Region::give_pages_to_kernel)
+        self.region().is_some_and(|region| region.give_pages_to_kernel(self.len))
     }
 
     /// Records that the slice was sent to a socket.
     pub(crate) fn count_send(&self) {
         if let Some(region) = self.region() {
             region.count_send(self.len);
+        }
+    }
+
+    /// Counts the slice's whole buffer on `gauge` from now on, as [`Buf::counted`](super::Buf::counted) would have.
+    pub(crate) fn count_on(&self, gauge: &super::Gauge) {
+        if let Some(region) = self.region() {
+            region.count_on(gauge);
         }
     }
 

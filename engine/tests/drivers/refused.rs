@@ -12,8 +12,13 @@ fn under_filter(errno: u32) -> UringRefused {
 }
 
 fn with_filter<T: Send + 'static>(errno: u32, run: fn() -> T) -> T {
+    refusing(IO_URING_SETUP, errno, run)
+}
+
+/// Runs `run` on a thread whose system call `number` fails with `errno`.
+pub(crate) fn refusing<T: Send + 'static>(number: i64, errno: u32, run: fn() -> T) -> T {
     let arch: TargetArch = std::env::consts::ARCH.try_into().expect("an architecture that seccomp knows");
-    let rules = [(IO_URING_SETUP, Vec::new())].into();
+    let rules = [(number, Vec::new())].into();
     let filter = SeccompFilter::new(rules, SeccompAction::Allow, SeccompAction::Errno(errno), arch);
     let program: BpfProgram = filter.expect("a valid filter").try_into().expect("it compiles");
     // The filter binds the thread that installs it, and the threads that it starts.

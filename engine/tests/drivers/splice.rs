@@ -106,6 +106,17 @@ fn a_shutdown_ends_a_blocked_send(rig: &mut Rig) {
     rig.ok(Op::CloseConn { conn });
 }
 
+#[test]
+fn a_sandbox_that_refuses_to_splice_gets_copies() {
+    for call in [libc::SYS_vmsplice, libc::SYS_splice] {
+        crate::refused::refusing(call, libc::EPERM as u32, || {
+            for mut rig in [Some(Rig::posix()), Rig::uring()].into_iter().flatten() {
+                large_and_small_slices_arrive_in_order_through_a_full_socket(&mut rig);
+            }
+        });
+    }
+}
+
 /// A replaced page is zero, while a copied buffer returns to the pool as it was.
 #[test]
 fn a_large_send_is_not_copied() {

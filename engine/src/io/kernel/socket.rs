@@ -61,6 +61,14 @@ pub(in crate::io) fn set_nonblocking(socket: RawFd, is_nonblocking: bool) -> io:
     check(unsafe { libc::ioctl(socket, libc::FIONBIO, &raw const value) }).map(drop)
 }
 
+/// The bytes that the socket has accepted and the peer has not acknowledged yet.
+pub(in crate::io) fn queued_bytes(socket: RawFd) -> io::Result<usize> {
+    let mut bytes = 0_i32;
+    // SAFETY: the kernel writes the integer we own. For a socket, this request is SIOCOUTQ.
+    check(unsafe { libc::ioctl(socket, libc::TIOCOUTQ, &raw mut bytes) })?;
+    Ok(bytes as usize)
+}
+
 /// Receives into the spare capacity of `buf`, which must not be full. Returns 0 at EOF.
 pub(in crate::io) fn recv(socket: RawFd, buf: &mut Buf) -> io::Result<usize> {
     // SAFETY: the spare capacity is ours and writable for its whole length.

@@ -6,7 +6,7 @@
 //! written again.
 
 use super::{check, retry_on_eintr, socket, vectors};
-use crate::io::limits::{PIPE_BYTES, SPLICE_BYTES_MIN};
+use crate::io::limits::{PIPE_BYTES, SPLICE_BYTES_MIN, SPLICE_QUEUE_BYTES_MAX};
 use crate::mem::Slice;
 use std::fs::File;
 use std::io::{self, PipeReader, PipeWriter};
@@ -51,7 +51,11 @@ impl Splicer {
         for (index, buf) in bufs.iter().enumerate() {
             let start = end;
             end += buf.len();
-            if end <= *sent || buf.len() < SPLICE_BYTES_MIN || !self.open() || !buf.give_pages_to_kernel() {
+            let may_splice = end > *sent
+                && buf.len() >= SPLICE_BYTES_MIN
+                && socket::queued_bytes(socket)
+                    .is_ok_and(|queued| queued + start.saturating_sub(*sent) <= SPLICE_QUEUE_BYTES_MAX);
+            if !may_splice || !self.open() || !buf.give_pages_to_kernel() {
                 continue;
             }
 
@@ -104,8 +108,9 @@ impl Pipe {
             return Err(io::ErrorKind::Unsupported.into());
         }
         let (reader, writer) = io::pipe()?;
-        // SAFETY: a call without pointers. If the size is refused, the default only takes more calls.
-        unsafe { libc::fcntl(writer.as_raw_fd(), libc::F_SETPIPE_SZ, PIPE_BYTES) };
+        // A user whose pipes exceed `fs.pipe-user-pages-soft` gets only tiny ones, which are slower than a copy.
+        // SAFETY: a call without pointers.
+        check(unsafe { libc::fcntl(writer.as_raw_fd(), libc::F_SETPIPE_SZ, PIPE_BYTES) })?;
         Ok(Pipe { reader, writer, sink: File::options().write(true).open("/dev/null")? })
     }
 

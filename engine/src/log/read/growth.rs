@@ -4,7 +4,7 @@
 //! short. Each shard borrows from that budget through its [`Growth`].
 
 use crate::io::Waker;
-use crate::log::limits::{CONTENTION_MS, SLOW_MAPPING_BYTES_PER_S, SLOW_MAPPING_MS};
+use crate::log::limits::{CONTENTION_MS, SLOW_MAPPING_BYTES_MIN, SLOW_MAPPING_BYTES_PER_S, SLOW_MAPPING_MS};
 use crate::shard::Io;
 use crate::time::Mono;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -112,7 +112,9 @@ impl Growth {
     }
 
     fn record_mapping(&mut self, now: Mono, bytes: usize, took: Duration) {
-        if took.as_nanos() * u128::from(SLOW_MAPPING_BYTES_PER_S) > bytes as u128 * 1_000_000_000 {
+        if took.as_nanos() * u128::from(SLOW_MAPPING_BYTES_PER_S)
+            > bytes.max(SLOW_MAPPING_BYTES_MIN) as u128 * 1_000_000_000
+        {
             self.slow_until = now.plus_millis(SLOW_MAPPING_MS);
         }
     }

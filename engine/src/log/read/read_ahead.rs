@@ -164,7 +164,6 @@ impl DiskReader {
             bytes: buf.freeze(),
             verified_end: position,
             next_batch_bytes: HEADER_LEN,
-            is_from_disk: true,
             is_live: Rc::clone(&segment.is_live),
         };
         let is_intact = verify(&mut extent, segment.written_bytes);

@@ -41,8 +41,6 @@ pub(crate) struct Extent {
     pub(crate) next_batch_bytes: usize,
     /// The size of the buffer that backs `bytes`.
     pub(crate) memory_bytes: usize,
-    /// The buffer is counted on the gauge of disk reads.
-    pub(crate) is_from_disk: bool,
     /// Shared with the segment. Truncation, compaction, repair and deletion clear it, which invalidates the extent.
     pub(crate) is_live: Rc<Cell<bool>>,
 }
@@ -80,8 +78,6 @@ pub(crate) struct ReadCache {
     ranked: BTreeMap<Rank, Location>,
     /// The memory of the extents, indexed by [`ExtentUse`].
     bytes: [usize; 2],
-    /// The part of that memory that disk reads have filled.
-    disk_bytes: usize,
     /// The reads in flight: a semaphore whose only permit the read holds, and the bytes that it reads ahead.
     loading: BTreeMap<Location, (Semaphore, usize)>,
     loading_ahead_bytes: usize,
@@ -99,7 +95,6 @@ impl ReadCache {
             entries: BTreeMap::new(),
             ranked: BTreeMap::new(),
             bytes: [0; 2],
-            disk_bytes: 0,
             loading: BTreeMap::new(),
             loading_ahead_bytes: 0,
             serial: 0,
@@ -108,11 +103,6 @@ impl ReadCache {
 
     pub(crate) fn held_bytes(&self) -> usize {
         self.bytes.iter().sum()
-    }
-
-    /// The memory of the extents that were read from disk.
-    pub(crate) fn disk_bytes(&self) -> usize {
-        self.disk_bytes
     }
 
     /// The extent in which the batch at `batch` is verified, and its key.
@@ -189,7 +179,6 @@ impl ReadCache {
         self.serial += 1;
         let rank = (usage, self.io.now().plus_millis(self.lifetime_ms), self.serial);
         self.bytes[usage as usize] += memory_bytes;
-        self.disk_bytes += if extent.is_from_disk { memory_bytes } else { 0 };
         self.ranked.insert(rank, first_batch);
         self.entries.insert(first_batch, Entry { extent, rank, fetched_end: first_batch.position });
 
@@ -265,7 +254,6 @@ impl ReadCache {
         if let Some(Entry { extent, rank, .. }) = self.entries.remove(&key) {
             self.ranked.remove(&rank);
             self.bytes[rank.0 as usize] -= extent.memory_bytes;
-            self.disk_bytes -= if extent.is_from_disk { extent.memory_bytes } else { 0 };
         }
     }
 }

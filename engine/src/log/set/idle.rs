@@ -12,6 +12,10 @@ impl LogSet {
     /// for `idle_ms`.
     pub(super) fn release_idle_resources(&mut self) {
         if self.reads.shrink_cache(self.now) {
+            // The pool frees a buffer only if two calls in a row find it unused.
+            if self.read_cache_bytes() == 0 {
+                mem::release_idle();
+            }
             self.memory.schedule_idle_check(self.now.plus_millis(self.limits.idle_ms));
         }
         if !self.memory.take_idle_check(self.now) {

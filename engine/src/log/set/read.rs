@@ -68,16 +68,18 @@ impl DiskReads {
     pub(super) fn retain_chunk(&self, log: &Log, chunk: ChunkView) {
         // A tail cache has no chunks of a file that was replaced, so a segment with this base offset has these bytes.
         let Some(segment) = log.segment(chunk.segment).filter(|segment| segment.is_live.get()) else { return };
-        if chunk.batches.is_empty() {
+        if chunk.batches.is_empty() || !segment.damage.borrow().is_empty() {
             return;
         }
+
+        // Responses may keep the buffer alive after its eviction, and then count against the budget of disk reads.
+        chunk.batches.count_on(&self.held);
         let extent = Extent {
             at: chunk.position,
             verified_end: chunk.position + chunk.batches.len() as u64,
             bytes: chunk.batches,
             next_batch_bytes: HEADER_LEN,
             memory_bytes: chunk.memory_bytes,
-            is_from_disk: false,
             is_live: Rc::clone(&segment.is_live),
         };
         let first_batch = Location { log: log.id, segment: chunk.segment, position: chunk.position };
@@ -145,7 +147,7 @@ impl LogSet {
     /// The bytes that were read from disk and are still referenced on any thread, such as by unsent responses. The read
     /// cache has its own bound, and is not counted.
     pub fn read_held_bytes(&self) -> usize {
-        self.reads.held.bytes().saturating_sub(self.reads.segments.extents.borrow().disk_bytes())
+        self.reads.held.bytes().saturating_sub(self.read_cache_bytes())
     }
 
     /// The memory in the read cache.

@@ -4,11 +4,11 @@
 //! faults in new ones. That costs a fraction of a copy with huge pages, and about three copies without. A buffer is
 //! therefore copied until its sends have cost about as much.
 
-use super::limits::{HUGE_HANDOVER_DIVISOR, HUGE_PAGE, SENDS_BEFORE_HANDOVER};
+use super::limits::{BLOCK, HUGE_HANDOVER_DIVISOR, HUGE_PAGE, SENDS_BEFORE_HANDOVER};
 use super::region::page_bytes;
 use std::ptr::NonNull;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 static HAS_HUGE_PAGES: LazyLock<bool> = LazyLock::new(|| {
     let mode = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
@@ -21,19 +21,20 @@ static HAS_HUGE_PAGES: LazyLock<bool> = LazyLock::new(|| {
 /// before its drop.
 #[derive(Default)]
 pub(super) struct Handover {
-    sent_bytes: AtomicUsize,
+    /// In blocks, to keep a buffer small. If it wraps, a few more sends are copied.
+    sent_blocks: AtomicU32,
     is_given: AtomicBool,
 }
 
 impl Handover {
     pub(super) fn count_send(&self, bytes: usize) {
-        self.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.sent_blocks.fetch_add((bytes / BLOCK) as u32, Ordering::Relaxed);
     }
 
     /// Gives up the `size` bytes at `ptr`, if that is worthwhile for a send of `send_bytes`. Returns whether they are
     /// given up.
     pub(super) fn give(&self, ptr: NonNull<u8>, size: usize, send_bytes: usize) -> bool {
-        let sent_bytes = self.sent_bytes.load(Ordering::Relaxed);
+        let sent_bytes = self.sent_blocks.load(Ordering::Relaxed) as usize * BLOCK;
         let is_worthwhile = match size >= HUGE_PAGE && *HAS_HUGE_PAGES {
             true => sent_bytes + send_bytes >= size / HUGE_HANDOVER_DIVISOR,
             false => sent_bytes >= size * SENDS_BEFORE_HANDOVER,

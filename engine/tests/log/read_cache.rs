@@ -27,7 +27,7 @@ fn filled(limit_bytes: usize) -> Fixture {
     devices.cache_budget().set_limit(limit_bytes);
     let (mut rig, recording) = boot_sharing(&SimWorld::new(1), &devices, &config, limits);
     let id = rig.create("t-0", config);
-    (0..BATCHES).for_each(|_| _ = rig.write(id, 1, BATCH));
+    (0..BATCHES).for_each(|_| rig.write(id, 1, BATCH));
     Fixture { rig, id, devices, recording }
 }
 
@@ -69,7 +69,7 @@ fn a_second_pass_reads_the_disk_only_without_free_memory() {
 fn a_lagging_consumer_finds_what_left_the_tail_cache_after_its_last_fetch() {
     let mut log = filled(64 << 20);
     log.consume(0..BATCHES);
-    (0..BATCHES).for_each(|_| _ = log.rig.write(log.id, 1, BATCH));
+    (0..BATCHES).for_each(|_| log.rig.write(log.id, 1, BATCH));
     assert!(log.rig.set().tail_cache_bytes() <= 4 * OWN_BYTES);
     assert_eq!(log.consume(BATCHES..2 * BATCHES), 0);
 }

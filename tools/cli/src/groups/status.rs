@@ -116,7 +116,7 @@ fn evaluate_all(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: 
     let names = if is_all { known.clone() } else { args.group.clone() };
     let (mut evaluated, mut failed) = (Vec::new(), Vec::new());
     for name in &names {
-        match evaluate_group(args, client, name) {
+        match describe_and_evaluate(args, client, name) {
             // The group was deleted after it was listed.
             Err(failure) if is_all && failure.exit == Exit::NotFound => {}
             // One group's failure must not hide the status of the others.
@@ -157,7 +157,7 @@ fn evaluate_all(args: &StatusArgs, client: &mut Client, worst: &mut Status, io: 
     failure::all(failed)
 }
 
-fn evaluate_group(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Evaluated, Failure> {
+fn describe_and_evaluate(args: &StatusArgs, client: &mut Client, name: &str) -> Result<Evaluated, Failure> {
     let group = any::describe(client, name)?;
     if group.kind == Kind::Share {
         let message = format!("`{}` is a share group, which has no commit history to evaluate", escaped(name));

@@ -93,7 +93,7 @@ fn an_idle_shard_returns_everything() {
     let mut log = filled(64 << 20);
     log.consume(0..BATCHES);
     assert!(log.borrowed_bytes() > 8 << 20);
-    log.rig.pass(9000);
+    (0..3).for_each(|_| log.rig.pass(3000));
     assert_eq!((log.borrowed_bytes(), log.rig.set().read_cache_bytes()), (0, 0));
 }
 

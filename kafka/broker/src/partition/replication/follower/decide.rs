@@ -63,6 +63,8 @@ pub(super) struct Divergence {
     pub(super) compacted_end: Offset,
     /// The log end offset after recovery, if the replica has not been in the ISR since.
     pub(super) unconfirmed_end: Option<Offset>,
+    /// There was an unclean election after `last_epoch`, or the metadata cannot rule one out.
+    pub(super) may_follow_unclean_election: bool,
     /// An aborted transaction begins below `offset`, and has its marker at or above it.
     pub(super) splits_aborted_transaction: bool,
     /// This cluster follows another region, or once did.
@@ -117,9 +119,10 @@ pub(super) fn decide_truncation(log: &Divergence) -> Truncation {
     }
 
     // Records above this replica's high watermark may be committed too. After a restart the high watermark comes from a
-    // checkpoint that is seconds old, and a follower always learns it one fetch after the leader.
-    let has_stale_high_watermark = log.unconfirmed_end.is_some_and(|end| log.offset < end);
-    if loses_committed || has_stale_high_watermark || log.allows_unclean_election {
+    // checkpoint that is seconds old, and a running follower learns it up to a fetch wait after the leader. So any tail that an
+    // uncleanly elected leader lacks may have been acknowledged.
+    let may_lose_committed = log.may_follow_unclean_election || log.unconfirmed_end.is_some_and(|end| log.offset < end);
+    if loses_committed || may_lose_committed || log.allows_unclean_election {
         Truncation::KeepTruncated
     } else {
         Truncation::Discard
@@ -263,6 +266,7 @@ mod tests {
         high_watermark: Offset(50),
         compacted_end: Offset(0),
         unconfirmed_end: None,
+        may_follow_unclean_election: false,
         splits_aborted_transaction: false,
         has_followed_region: false,
         is_read_only: false,
@@ -284,6 +288,7 @@ mod tests {
             (Divergence { unconfirmed_end: Some(Offset(50)), ..UNCOMMITTED }, Discard),
             (Divergence { unconfirmed_end: Some(Offset(51)), ..UNCOMMITTED }, KeepTruncated),
             (Divergence { allows_unclean_election: true, ..UNCOMMITTED }, KeepTruncated),
+            (Divergence { may_follow_unclean_election: true, ..UNCOMMITTED }, KeepTruncated),
             (COMMITTED, MoveLogToStray),
             (Divergence { compacted_end: Offset(50), ..COMMITTED }, MoveLogToStray),
             (Divergence { allows_unclean_election: true, ..COMMITTED }, KeepTruncated),

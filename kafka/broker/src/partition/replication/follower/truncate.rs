@@ -266,14 +266,17 @@ fn describe_divergence<S: Storage>(
     let (offsets, metadata) = (&partition.offsets, &partition.metadata);
     // A compaction pass that is still running may cover any committed record.
     let compactable_end = if partition.rules.is_compacted() { offsets.high_watermark() } else { Offset(0) };
+    let last_epoch = partition.last_epoch(store);
     Divergence {
         offset,
         common_epoch,
-        last_epoch: partition.last_epoch(store),
+        last_epoch,
         log_start: offsets.log_start(),
         high_watermark: offsets.high_watermark(),
         compacted_end: Offset(store.first_dirty_offset(partition.log)).max(compactable_end),
         unconfirmed_end: (!partition.status.has_been_in_isr()).then_some(offsets.recovered_end()),
+        may_follow_unclean_election: metadata.has_unclean_election_after(last_epoch)
+            || !metadata.knows_elections_after(last_epoch),
         // Only the bucket knows the aborted transactions below the local log.
         splits_aborted_transaction: (partition.region.observer().is_some() && offsets.is_remote(offset))
             || !partition.producers.transactions.aborted_in_range(offset.0, offset.0).is_empty(),

@@ -2,7 +2,7 @@
 //!
 //! | Way | Messages | When |
 //! |---|---|---|
-//! | One-way, on the fetcher's connection | None of its own: it shares a packet with the next fetch | The replicas are in the ISR, the responses are small, and the connection is ready |
+//! | One-way, on the fetcher's connection | None of its own: it shares a packet with the next fetch | The replicas are in an ISR above min ISR, the responses are small, and the connection is ready |
 //! | A fetch for no records, on another connection | A request and a response | Otherwise, and with a leader of release 0.4 or earlier |
 //!
 //! Neither is resent. A one-way acknowledgement is lost only with its connection, and the next fetch has the same offsets.
@@ -11,6 +11,8 @@ use super::send::FetchRound;
 use super::state::Fetcher;
 use super::{FetchCall, FetcherKey, fetch_call};
 use crate::cluster::links::{Call, Channel};
+use crate::limits::{ONE_WAY_ACK_RESPONSE_BYTES_MAX, ONE_WAY_ACKS_MAX};
+use crate::metadata::MetadataImage;
 use crate::replication::session::{Positions, fetch_topics};
 use crate::{PartitionKey, Storage};
 use protocol::VersionRange;
@@ -35,6 +37,24 @@ impl DurableAcks {
     }
 }
 
+/// How many one-way acknowledgements a fetcher may send until its next response with records.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct OneWayBudget(u8);
+
+impl OneWayBudget {
+    /// Only records renew the budget. They show that the leader is in the epoch that the metadata has, so its features are too.
+    pub(super) fn handle_response(&mut self, record_bytes: usize) {
+        if record_bytes > 0 {
+            self.0 = if record_bytes <= ONE_WAY_ACK_RESPONSE_BYTES_MAX { ONE_WAY_ACKS_MAX } else { 0 };
+        }
+    }
+
+    /// The next connection may reach another release at the same address.
+    pub(super) fn handle_failure(&mut self) {
+        self.0 = 0;
+    }
+}
+
 impl<S: Storage> FetchRound<'_, '_, S> {
     /// Acknowledges the fetcher's partitions that have changed. Returns true if that was sent on the fetcher's connection, and
     /// false if there was nothing to send, or it was queued in `acks`.
@@ -51,14 +71,15 @@ impl<S: Storage> FetchRound<'_, '_, S> {
         }
 
         if matches!(channel, Channel::InSync(_))
-            && fetcher.one_way_acks_left > 0
+            && fetcher.one_way_budget.0 > 0
             && self.cx.image.takes_one_way_acks(leader)
+            && changed.iter().all(|key| exceeds_min_isr(self.cx.image, *key))
         {
             let positions = self.positions_of(changed.iter().copied());
             let request = FetchRequest { max_wait_ms: MAX_WAIT_MS, ..self.request_for(&positions) };
             let call = Call { versions: VersionRange::new(VERSION, VERSION), ..Call::of(request) };
             if self.cx.links.send_one_way(&fetcher.leader_address, channel, call) {
-                fetcher.one_way_acks_left -= 1;
+                fetcher.one_way_budget.0 -= 1;
                 return true;
             }
         }
@@ -89,6 +110,28 @@ impl<S: Storage> FetchRound<'_, '_, S> {
             replica_state: self.this_replica.clone(),
             topics: fetch_topics(positions.iter().cloned()),
             ..FetchRequest::default()
+        }
+    }
+}
+
+/// Whether the next leader could advance its high watermark without the current one. If not, it would serve only the records that it
+/// knows to be committed, so a follower needs the high watermark that comes with a response.
+fn exceeds_min_isr(image: &MetadataImage, key: PartitionKey) -> bool {
+    let Some(topic) = image.topic_by_id(key.topic) else { return false };
+    topic.partition(key.index).is_some_and(|state| state.isr.len() > topic.min_isr(state))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn after_a_failure_only_a_small_response_with_records_renews_the_budget() {
+        for (record_bytes, expected) in [(0, 0), (1, ONE_WAY_ACKS_MAX), (ONE_WAY_ACK_RESPONSE_BYTES_MAX + 1, 0)] {
+            let mut budget = OneWayBudget(ONE_WAY_ACKS_MAX);
+            budget.handle_failure();
+            budget.handle_response(record_bytes);
+            assert_eq!(budget.0, expected);
         }
     }
 }

@@ -6,7 +6,6 @@ use super::plan::next_backoff_ms;
 use super::{Context, FetchCall, FetcherKey, Fetchers, partition_data};
 use crate::cluster::links::{Call, Channel, Outcome};
 use crate::io::{LeaderEpoch, Offset};
-use crate::limits::{ONE_WAY_ACK_RESPONSE_BYTES_MAX, ONE_WAY_ACKS_MAX};
 use crate::metadata::MetadataImage;
 use crate::metadata::shadow::{SHADOWS, name_in_primary};
 use crate::partition::Partitions;
@@ -36,7 +35,7 @@ impl Fetchers {
         fetcher.session.handle_response(response.session_id);
         (fetcher.backoff_ms, fetcher.awaiting_response_since_ms) = (0, None);
         let bytes: usize = partition_data(response).map(|(_, data)| data.records.len()).sum();
-        fetcher.one_way_acks_left = if bytes <= ONE_WAY_ACK_RESPONSE_BYTES_MAX { ONE_WAY_ACKS_MAX } else { 0 };
+        fetcher.one_way_budget.handle_response(bytes);
 
         let region_queue = channel.cross_region_queue();
         if region_queue.is_some() {
@@ -105,6 +104,7 @@ impl Fetchers {
         }
 
         fetcher.session.handle_failure();
+        fetcher.one_way_budget.handle_failure();
         fetcher.stop_pipelining();
         // Pipelined fetches fail together, and back off once.
         if !fetcher.session.has_fetch_in_flight() {

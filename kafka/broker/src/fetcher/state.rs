@@ -1,5 +1,6 @@
 //! The state of one replica fetcher: its partitions, its fetch session, and whether its fetches in flight are still useful.
 
+use super::acknowledge::OneWayBudget;
 use crate::io::{BrokerEpoch, LeaderEpoch, PartitionEpoch, Timer};
 use crate::partition::Partitions;
 use crate::replication::session::FetchSessionHandler;
@@ -46,8 +47,7 @@ pub(super) struct Fetcher {
     pub(super) abandon_from_ms: Option<u64>,
     /// When the first fetch since the last response was sent.
     pub(super) awaiting_response_since_ms: Option<u64>,
-    /// How many one-way acknowledgements may be sent until the next response.
-    pub(super) one_way_acks_left: u8,
+    pub(super) one_way_budget: OneWayBudget,
 }
 
 impl Fetcher {

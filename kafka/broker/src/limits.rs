@@ -144,7 +144,7 @@ pub(crate) const PRIVILEGED_SESSIONS_PER_REPLICA: usize = 4;
 pub(crate) const EMPTY_FETCHES_MAX: u8 = 3;
 
 /// A follower's fetch reads its parked partitions again if none has done so for this many milliseconds. Their high watermarks reach
-/// the follower later, and their last fetch times are older, by at most this.
+/// the follower later, and their last fetch times are older, by at most this plus `replica.fetch.wait.max.ms`.
 pub(crate) const PARKED_MS_MAX: u64 = 100;
 
 /// Shortest interval between two heartbeats for a follower's idle partitions, in milliseconds. Its lag is overstated by at most this.
@@ -203,6 +203,10 @@ pub const FETCHES_IN_FLIGHT: usize = 4;
 /// The most one-way acknowledgements between two fetch responses. Each counts as a request in flight until the fetches ahead of it
 /// have completed, and the leader stops reading a connection that has 256.
 pub(crate) const ONE_WAY_ACKS_MAX: u8 = 32;
+/// A leader closes a connection that sends more one-way acknowledgements between two fetches.
+pub(crate) const ONE_WAY_ACKS_ACCEPTED_MAX: u16 = 256;
+// Each response that is still on its way, including the spare fetch's, renews the follower's budget.
+const _: () = assert!((FETCHES_IN_FLIGHT + 2) * ONE_WAY_ACKS_MAX as usize <= ONE_WAY_ACKS_ACCEPTED_MAX as usize);
 /// After a fetch response with more bytes of records, a follower acknowledges on another connection, because a leader stops reading
 /// one that has a backlog of responses.
 pub(crate) const ONE_WAY_ACK_RESPONSE_BYTES_MAX: usize = 1 << 20;

@@ -9,6 +9,8 @@
 //! Nor are they delayed on a connection that is about to move to another shard. It is not read until they have completed, so the
 //! follower's one-way acknowledgements would wait for them.
 
+use crate::limits::ONE_WAY_ACKS_ACCEPTED_MAX;
+
 /// The state of one connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FollowerWait {
@@ -18,9 +20,9 @@ pub(crate) struct FollowerWait {
     newest_seq: u64,
     /// The last fetch timed out without records.
     pub(crate) timed_out_empty: bool,
-    /// The follower has sent a one-way acknowledgement.
-    pub(crate) carries_acknowledgements: bool,
-    /// The connection carries acknowledgements, and has been told to move since its pipeline was last empty.
+    /// The one-way acknowledgements since the last fetch began.
+    acknowledgement_count: u16,
+    /// The connection is a follower's, and has been told to move since its pipeline was last empty.
     pub(crate) is_moving: bool,
 }
 
@@ -31,7 +33,13 @@ impl FollowerWait {
     }
 
     pub(crate) fn record_fetch(&mut self, request_id: u64) {
-        self.last_fetch = Some(request_id);
+        (self.last_fetch, self.acknowledgement_count) = (Some(request_id), 0);
+    }
+
+    /// Counts a one-way acknowledgement. Returns false if no follower would send that many between two fetches.
+    pub(crate) fn admit_acknowledgement(&mut self) -> bool {
+        self.acknowledgement_count = self.acknowledgement_count.saturating_add(1);
+        self.acknowledgement_count <= ONE_WAY_ACKS_ACCEPTED_MAX
     }
 
     /// The request with sequence number `seq` has been delivered. Returns the request id of the fetch whose delay it ends.

@@ -287,14 +287,13 @@ impl<S: Storage> Broker<S> {
         let window = self.settings.core_connection_moves_bytes;
         let Some(conn) = self.connections.by_id.get_mut(&origin.conn) else { return };
         // Acknowledgements must not wait for a move behind a delayed fetch, so only a result that ends the delay starts one.
-        let carries_acknowledgements = conn.follower_wait.carries_acknowledgements;
-        if carries_acknowledgements && bytes == 0 {
+        if conn.is_follower && bytes == 0 {
             return;
         }
         if let Some(to) = conn.traffic.record(owner, bytes as u64 + REQUEST_BYTES, window)
             && to != self.shard
         {
-            conn.follower_wait.is_moving = carries_acknowledgements;
+            conn.follower_wait.is_moving = conn.is_follower;
             self.effects.push_back(Effect::Move { conn: origin.conn, to });
             // The connection is not read until it has moved, and it moves only once no request is in flight.
             self.end_heartbeat_hold(origin.conn, HoldEndReason::NextRequest);

@@ -19,7 +19,8 @@ pub fn is_acknowledgement(frame: &[u8]) -> bool {
 fn has_marker(frame: &[u8]) -> bool {
     // The header has the API key, the version, the correlation id, the client id after its length, and no tagged fields.
     let [_, _, version_high, version_low, _, _, _, _, length_high, length_low, rest @ ..] = frame else { return false };
-    let client_id_bytes = usize::from(u16::from_be_bytes([*length_high, *length_low]));
+    // A null client id has the length -1. A follower always has one.
+    let Ok(client_id_bytes) = usize::try_from(i16::from_be_bytes([*length_high, *length_low])) else { return false };
     let Some([0, body @ ..]) = rest.get(client_id_bytes..) else { return false };
     i16::from_be_bytes([*version_high, *version_low]) == VERSION && body.starts_with(&MAX_WAIT_MS.to_be_bytes())
 }
@@ -44,5 +45,13 @@ mod tests {
         assert!(!is_acknowledgement(&frame(VERSION, 0)));
         assert!(!is_acknowledgement(&frame(VERSION - 1, MAX_WAIT_MS)));
         assert!((0..24).all(|length| !is_acknowledgement(&marked[..length])));
+    }
+
+    #[test]
+    fn a_null_client_id_is_not_read_as_a_long_one() {
+        let mut frame = vec![0, 1, 0, 18, 0, 0, 0, 7, 0xff, 0xff];
+        frame.resize(frame.len() + usize::from(u16::MAX) + 1, 0);
+        frame.extend(MAX_WAIT_MS.to_be_bytes());
+        assert!(!is_acknowledgement(&frame));
     }
 }

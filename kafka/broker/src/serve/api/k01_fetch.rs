@@ -68,7 +68,7 @@ const UNDELAYED_MUTE_MS: u8 = 100;
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(FetchRequest::decode)?;
     if is_acknowledgement(&request.frame) {
-        acknowledgement::handle(broker, request, &body);
+        acknowledgement::handle(broker, request, &body)?;
     } else if let Err(code) = start(broker, request, &body) {
         response::respond_with_error(broker, request.origin, &request.header, code);
     }

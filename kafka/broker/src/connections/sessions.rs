@@ -136,9 +136,10 @@ impl Sessions {
         id
     }
 
-    /// Makes a follower's parked partitions active if its next fetch has to read them.
-    pub(crate) fn unpark(&mut self, id: i32, is_pipelined: bool, now_ms: u64) {
-        if let Some(session) = self.by_id.get_mut(&id) {
+    /// Makes a follower's parked partitions active if its next fetch has to read them. A request with another session epoch will be
+    /// rejected, and must leave the watches to the fetch that is delayed.
+    pub(crate) fn unpark(&mut self, id: i32, epoch: i32, is_pipelined: bool, now_ms: u64) {
+        if let Some(session) = self.by_id.get_mut(&id).filter(|session| session.epoch == epoch) {
             session.unpark(is_pipelined, now_ms, &mut self.outbox);
         }
     }

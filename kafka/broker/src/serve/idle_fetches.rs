@@ -81,9 +81,11 @@ impl<S: Storage> Broker<S> {
             let IdlePartition { partition, position, sent, is_parked } = candidate;
             let (fetch_offset, durable_offset) = (position.fetch_offset.0, position.durable_offset.0);
             let is_at_end = match idle_fetch.params.client {
-                // Outside the ISR, it is a fetch that lets the follower join.
+                // Outside the ISR, it is a fetch that lets the follower join. A parked partition of another shard would join a
+                // fetch two messages later than an active one responds, which splits a wide Produce over two responses.
                 FetchClient::Follower(follower) if is_parked => {
-                    fetch_offset >= sent.high_watermark
+                    location.0 == self.shard
+                        && fetch_offset >= sent.high_watermark
                         && self.image.partition(location.1).is_some_and(|state| state.isr.contains(&follower.id))
                 }
                 FetchClient::Follower(_) => durable_offset >= sent.high_watermark.max(fetch_offset),

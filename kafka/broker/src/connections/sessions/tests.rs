@@ -83,7 +83,7 @@ fn a_parked_partition_is_skipped_until_a_fetch_is_late_or_not_pipelined() {
     ] {
         let sessions = &mut cache(1);
         let id = sessions.open(&follower().sender, vec![(partition(0), START, records)], 0);
-        sessions.unpark(id, true, 0);
+        sessions.unpark(id, 1, true, 0);
         sessions.update(id, 1, follower(), Vec::new(), &[], 0).unwrap().unwrap().partitions_to_read(true);
         sessions.filter_response(id, 1, &[(partition(0), UNCHANGED)]).unwrap();
 
@@ -104,7 +104,9 @@ fn a_parked_partition_is_skipped_until_a_fetch_is_late_or_not_pipelined() {
         let location = (ShardId(0), PartitionKey { topic: Uuid::ZERO, index: 0 });
         sessions.watch(id, partition(0), location, IdleFetch { params, sent, partition_epoch: -1, is_parked });
 
-        sessions.unpark(id, is_pipelined, now_ms);
+        // A request with a stale session epoch unparks nothing.
+        sessions.unpark(id, 1, false, now_ms);
+        sessions.unpark(id, 2, is_pipelined, now_ms);
         let session = sessions.update(id, 2, follower(), vec![(partition(0), listed)], &[], now_ms).unwrap().unwrap();
         assert_eq!(session.partitions_to_read(is_pipelined).first().map(|(_, it)| it.fetch_offset.0), expected);
     }

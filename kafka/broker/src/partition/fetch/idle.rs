@@ -51,6 +51,8 @@ pub(crate) struct IdleWatch {
     session: SessionKey,
     id: WatchId,
     fetch: IdleFetch,
+    /// Whether the partition was tiered when the watch was added. That decides what its followers get as the tiered end.
+    was_tiered: bool,
 }
 
 /// The sessions that watch partitions of this shard.
@@ -94,7 +96,10 @@ impl<S: Storage> Partitions<S> {
         // has changed.
         self.check_idle_watches();
         match command {
-            WatchCommand::Watch(id, key, fetch) => self.add_idle_watch(key, IdleWatch { session, id, fetch }),
+            WatchCommand::Watch(id, key, fetch) => {
+                let was_tiered = self.table.get(&key).is_some_and(|partition| partition.tiered().is_some());
+                self.add_idle_watch(key, IdleWatch { session, id, fetch, was_tiered });
+            }
             WatchCommand::Unwatch(id) => self.remove_idle_watch(session, id),
             WatchCommand::UnwatchAll => {
                 self.idle_sessions.watch_ids(session).into_iter().for_each(|id| self.remove_idle_watch(session, id));
@@ -235,7 +240,8 @@ impl IdleWatch {
             return false;
         }
         if *is_parked {
-            return peek_offsets(store, partition, params).is_some_and(|now| now.log_start == sent.log_start);
+            return self.was_tiered == partition.tiered().is_some()
+                && peek_offsets(store, partition, params).is_some_and(|now| now.log_start == sent.log_start);
         }
 
         let acknowledges_nothing = match &params.client {

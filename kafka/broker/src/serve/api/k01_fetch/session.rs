@@ -67,7 +67,7 @@ pub(super) fn resolve<S: Storage>(
     };
 
     // Reactivate the idle partitions that have just changed, or a fetch that is not delayed would miss them.
-    broker.fetch_sessions.unpark(id, body.is_pipelined(), broker.now.mono_ms);
+    broker.fetch_sessions.unpark(id, epoch, body.is_pipelined(), broker.now.mono_ms);
     broker.drive_idle_fetches();
     let session = broker.fetch_sessions.update(id, epoch, requester, listed, &forgotten, broker.now.mono_ms)?;
     let Some(session) = session else { return Ok((SessionUse::None, Vec::new())) };

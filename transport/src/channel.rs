@@ -10,9 +10,7 @@ use crate::counters::TransportCounters;
 use crate::event::CloseReason;
 use crate::frame_timeout::FrameTimeout;
 use crate::inbound::{Inbound, ReceivedFrame};
-use crate::limits::{
-    COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, OVERTAKING_REQUESTS_MAX, STALLED_MS,
-};
+use crate::limits::{COALESCED_BYTES_SOFT, FRAME_GRACE_MS, LARGE_FRAME_BYTES_MIN, Limits, STALLED_MS};
 use crate::replies::{NoResponse, Replies, RequestOutcome};
 use crate::server::Control;
 use engine::mem::Slice;
@@ -42,6 +40,8 @@ pub struct Channel {
     replies: Replies,
     /// Requests that are not dispatched yet, with their sequence numbers.
     queued: VecDeque<(u64, ReceivedFrame)>,
+    /// So many of the first queued requests are known not to overtake, so a long queue is searched only once.
+    searched_count: usize,
     large_response: LargeResponse,
     /// Responses that are ready to send, in order.
     outbox: VecDeque<Slice>,
@@ -65,6 +65,7 @@ impl Channel {
             pace: frame_timeout,
             replies: Replies::default(),
             queued: VecDeque::new(),
+            searched_count: 0,
             large_response: LargeResponse::Idle,
             outbox: VecDeque::new(),
             coalesced: Vec::new(),
@@ -160,15 +161,16 @@ impl Channel {
         let (seq, frame) = self.queued.front().filter(|_| !self.is_muted)?;
         if matches!(frame, ReceivedFrame::Frame(frame) if limits.may_have_large_response(frame)) {
             if self.large_response != LargeResponse::Idle {
-                // This request waits for the previous large response. Only the newest requests may overtake it.
+                // This request waits for the previous large response. Some kinds of request may overtake it.
                 let may_overtake =
                     |it: &ReceivedFrame| matches!(it, ReceivedFrame::Frame(frame) if (limits.may_overtake)(frame));
-                let first = self.queued.len().saturating_sub(OVERTAKING_REQUESTS_MAX);
-                let index = self.queued.range(first..).position(|(_, frame)| may_overtake(frame))?;
-                return self.queued.remove(first + index);
+                let unsearched = self.queued.iter().skip(self.searched_count);
+                self.searched_count += unsearched.take_while(|(_, frame)| !may_overtake(frame)).count();
+                return self.queued.remove(self.searched_count);
             }
             self.large_response = LargeResponse::Dispatched(*seq);
         }
+        self.searched_count = self.searched_count.saturating_sub(1);
         self.queued.pop_front()
     }
 
@@ -354,6 +356,7 @@ impl Channel {
         self.outbox.clear();
         self.coalesced = Vec::new();
         self.queued.clear();
+        self.searched_count = 0;
         self.replies = Replies::default();
         self.out_of_order_bytes = 0;
         self.unsent_bytes = 0;
@@ -429,10 +432,10 @@ mod tests {
         let limits =
             Limits { is_large_ask: |it| it == b"large", may_overtake: |it| it == b"hurry", ..Limits::default() };
         let mut channel = Channel::new(Inbound::new(100), FrameTimeout::default());
-        for frame in ["large", "large", "hurry", "large", "hurry", "large"] {
+        for frame in ["large", "large", "hurry", "large", "hurry", "large"].into_iter().chain(["hurry"; 32]) {
             channel.enqueue(ReceivedFrame::Frame(Slice::from_static(frame.as_bytes())));
         }
-        assert_eq!(dispatched(&mut channel, &limits), [0, 2, 4]);
+        assert_eq!(dispatched(&mut channel, &limits), Vec::from_iter([0, 2, 4].into_iter().chain(6..38)));
     }
 
     #[test]

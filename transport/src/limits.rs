@@ -43,10 +43,6 @@ pub const STALLED_MS: u64 = 10_000;
 /// The interval between checks for stalled peers under memory pressure, in milliseconds.
 pub(crate) const STALLED_CHECK_MS: u64 = 500;
 
-/// How many of a channel's newest queued requests are searched for one that may overtake. It bounds the cost of a long
-/// queue, and exceeds the fetches that a follower pipelines.
-pub(crate) const OVERTAKING_REQUESTS_MAX: usize = 16;
-
 /// Under memory pressure, the slowest rate at which a peer may fill a frame's buffer, in bytes per millisecond.
 pub const STALLED_BYTES_PER_MS: u64 = 400;
 
@@ -88,7 +84,7 @@ pub struct Limits {
     /// next, and all requests behind it, wait until the socket has accepted the response. Kafka does that for every
     /// request. Such a request must get a response, or its channel must be closed.
     pub is_large_ask: fn(&[u8]) -> bool,
-    /// Whether one of a channel's newest requests may be dispatched ahead of those that wait for a large response.
+    /// Whether a queued request may be dispatched ahead of those that wait for a large response.
     /// Responses stay in request order.
     pub may_overtake: fn(&[u8]) -> bool,
     /// Whether a request's bytes are released in the turn that dispatches it, so that it can stay in the receive

@@ -295,7 +295,9 @@ fn keep_truncated_tail<S: Storage>(
     from: Offset,
 ) -> u64 {
     let (from, log_end) = (from.max(partition.offsets.local_start()), partition.offsets.log_end());
-    let cause = if from < partition.offsets.high_watermark() { Cause::Lost } else { Cause::Uncommitted };
+    let is_lost = from < partition.offsets.high_watermark()
+        || partition.metadata.has_unclean_election_after(partition.last_epoch(store));
+    let cause = if is_lost { Cause::Lost } else { Cause::Uncommitted };
     let reason = partition.stray_reason(store, cause, from);
     store.set_stray_reason(partition.log, reason);
 

@@ -16,6 +16,12 @@ def is_replica_fetch(frame):
     return frame[4:6] == FETCH and frame[14:].startswith(b"ringlog-")
 
 
+def is_acknowledgement(frame):
+    """A one-way acknowledgement has the lowest MaxWaitMs, after the client id and the tagged fields. It gets no response."""
+    body = 15 + int.from_bytes(frame[12:14], "big")
+    return is_replica_fetch(frame) and frame[body:body + 4] == b"\x80\0\0\0"
+
+
 class Line(Proxy):
     """Delays the answers. `most` is how many fetches of a follower one connection has had in flight."""
 
@@ -25,7 +31,8 @@ class Line(Proxy):
         in_flight, later = [], asyncio.get_running_loop().call_later
 
         def ask(frame):
-            in_flight.append(is_replica_fetch(frame))
+            if not is_acknowledgement(frame):
+                in_flight.append(is_replica_fetch(frame))
             self.most = max(self.most, sum(in_flight))
             to_broker(frame)
 
@@ -36,9 +43,12 @@ class Line(Proxy):
         return ask, lambda frame: later(DELAY_S, answer, frame)
 
 
-def test_several_fetches_are_in_flight_and_the_copies_are_equal(tmp_path):
+# Above min ISR, a spare fetch travels with each one-way acknowledgement.
+@pytest.mark.parametrize("min_isr, most", [(1, 5), (2, 4)])
+def test_several_fetches_are_in_flight_and_the_copies_are_equal(tmp_path, min_isr, most):
     leader = Node(tmp_path, 2, "broker")
-    with Line(leader.port) as line, Cluster([Node(tmp_path, 1)], LONG_SESSIONS) as cluster:
+    settings = LONG_SESSIONS | {"min.insync.replicas": min_isr}
+    with Line(leader.port) as line, Cluster([Node(tmp_path, 1)], settings) as cluster:
         cluster.add(leader, {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{line.port}"})
         cluster.start().create("t", 3, -1, replica_assignment=[[2, 1]] * 3)
         with Load(cluster, "t") as load:
@@ -47,9 +57,9 @@ def test_several_fetches_are_in_flight_and_the_copies_are_equal(tmp_path):
             cluster.create("u", 2, -1, replica_assignment=[[2, 1]] * 2)
             assert cluster.write("u", [b"x"]) == []
             line.most = 0
-            wait_for(lambda: line.most >= 4)
+            wait_for(lambda: line.most >= most)
             load.goes_on()
-        assert line.most == 4
+        assert line.most == most
 
 
 def test_a_new_partition_and_a_new_start_are_copied_at_once_while_fetches_wait(tmp_path):

@@ -5,6 +5,7 @@ use super::chunk::MemoryChunk;
 use super::store::Memory;
 use super::world::{Outcome, joined};
 use crate::cluster::{ClusterEffect, ClusterInput, LinkId};
+use crate::config::resource::ResourceType;
 use crate::metadata::record::{self, Record};
 use crate::metadata::{MetadataImage, features};
 use crate::serve::host::{Effect, Input};
@@ -33,6 +34,10 @@ pub struct Replicas {
     pub message_count: u64,
     /// The packets between nodes so far: one for each response, and one for the requests that a link sends together.
     pub packet_count: u64,
+    /// The one-way acknowledgements so far.
+    pub one_way_ack_count: u64,
+    /// The test's connections that a broker has closed.
+    pub closed: Vec<ConnId>,
     shards: usize,
     now: Now,
     /// By [`ConnId`].
@@ -65,11 +70,16 @@ struct Conn {
 impl Replicas {
     /// Registered brokers without topics.
     pub fn new(nodes: i32, shards: u16) -> Replicas {
+        Replicas::with(nodes, shards, BrokerSettings::default)
+    }
+
+    /// Like [`Replicas::new`], with these settings apart from the node id and the cluster's.
+    pub fn with(nodes: i32, shards: u16, settings: fn() -> BrokerSettings) -> Replicas {
         let mut brokers = Vec::new();
         for node_id in 0..nodes {
             let cluster =
                 ClusterSettings { directory_ids: vec![DIRECTORY], ..ClusterSettings::new(&Default::default()) };
-            let settings = Arc::new(BrokerSettings { node_id, cluster: Some(cluster), ..BrokerSettings::default() });
+            let settings = Arc::new(BrokerSettings { node_id, cluster: Some(cluster), ..settings() });
             brokers.extend(
                 (0..shards).map(|me| Broker::new(Memory::default(), ShardId(me), shards, Arc::clone(&settings))),
             );
@@ -81,8 +91,18 @@ impl Replicas {
 
         let (conns, links, inputs) = Default::default();
         let now = Now { mono_ms: 1_000, wall_ms: 1_700_000_000_000 };
-        let mut replicas =
-            Replicas { brokers, message_count: 0, packet_count: 0, shards: shards.into(), now, conns, links, inputs };
+        let mut replicas = Replicas {
+            brokers,
+            message_count: 0,
+            packet_count: 0,
+            one_way_ack_count: 0,
+            closed: Vec::new(),
+            shards: shards.into(),
+            now,
+            conns,
+            links,
+            inputs,
+        };
         let levels = record::FEATURES.map(|(name, level)| record::feature(name, level));
         replicas.change(&Vec::from_iter(levels.into_iter().chain((0..nodes).map(registration))));
         replicas
@@ -100,6 +120,20 @@ impl Replicas {
             records.push(partition);
         }
         self.change(&records);
+    }
+
+    /// Registers a node as release 0.4 does, which takes no one-way acknowledgements.
+    pub fn register_without_one_way_acks(&mut self, broker_id: i32) {
+        let mut record = registration(broker_id);
+        if let Record::RegisterBroker(broker) = &mut record {
+            broker.features.retain(|it| it.name != features::RINGLOG_ONE_WAY_ACKS);
+        }
+        self.change(&[record]);
+    }
+
+    /// Sets a topic's `min.insync.replicas`.
+    pub fn set_min_isr(&mut self, topic: &str, min_isr: &str) {
+        self.change(&[record::config(ResourceType::Topic, topic, "min.insync.replicas", Some(min_isr))]);
     }
 
     /// Applies metadata records everywhere.
@@ -127,6 +161,7 @@ impl Replicas {
         let state = &mut self.conns[conn.0 as usize];
         let (seq, frame) = (state.next_request, MemoryChunk::from_vec(frame));
         state.next_request += 1;
+        self.one_way_ack_count += u64::from(is_acknowledgement(&frame));
         if frame.starts_with(&(ApiKey::Fetch as i16).to_be_bytes()) && !is_acknowledgement(&frame) {
             state.fetches.push_back((seq, frame.clone()));
             if state.fetches.len() > 1 {
@@ -183,6 +218,7 @@ impl Replicas {
                     self.inputs.push_back((index - shard + usize::from(to.0), input));
                 }
                 Effect::Reply { conn, seq, parts } => self.respond(conn, seq, joined(parts)),
+                Effect::Close { conn, .. } if self.conns[conn.0 as usize].link.is_none() => self.closed.push(conn),
                 Effect::NoReply { conn, seq } => self.respond(conn, seq, Vec::new()),
                 Effect::Cluster(ClusterEffect::Connect(link, to)) => {
                     assert!(!to.is_controller, "a healthy cluster has nothing to report to its controller");

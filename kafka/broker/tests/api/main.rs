@@ -1,6 +1,7 @@
 //! The broker through Kafka's APIs, on in-memory storage. One test binary, because each binary compiles
 //! `Broker<Memory>` again.
 
+mod acknowledgements;
 mod admin;
 mod api_versions;
 mod calls;

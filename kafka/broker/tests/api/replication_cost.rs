@@ -31,13 +31,38 @@ fn replicas(cluster: &Replicas, index: i32) -> Vec<(i64, i64)> {
 
 #[test]
 fn a_lone_record_takes_two_packets_for_each_follower() {
-    let cluster = &mut at_rest(1, NODES);
-    let conn = cluster.connect(0);
-    (0..5).for_each(|offset| produce(cluster, conn, 0, offset));
+    for min_isr in ["1", "2"] {
+        let cluster = &mut at_rest(1, NODES);
+        cluster.set_min_isr("t", min_isr);
+        let conn = cluster.connect(0);
+        (0..5).for_each(|offset| produce(cluster, conn, 0, offset));
 
-    let before = cluster.packet_count;
-    (5..105).for_each(|offset| produce(cluster, conn, 0, offset));
-    assert_eq!(cluster.packet_count - before, 100 * 2 * 2);
+        let before = cluster.packet_count;
+        (5..105).for_each(|offset| produce(cluster, conn, 0, offset));
+        assert_eq!(cluster.packet_count - before, 100 * 2 * 2);
+    }
+}
+
+#[test]
+fn a_wide_produce_reaches_a_follower_in_one_response_from_another_shard() {
+    let cluster = &mut at_rest(2, 8 * NODES);
+    let is_on_first_shard =
+        |index: &i32| cluster.brokers[0].replica_state(&PartitionKey { topic: ID, index: *index }).is_some();
+    let led = Vec::from_iter((0..8).map(|index| index * NODES).filter(is_on_first_shard));
+    let (busy, quiet, conn) = (led[0], led[1], cluster.connect(0));
+    for offset in 0..5 {
+        produce(cluster, conn, busy, offset);
+        produce(cluster, conn, quiet, offset);
+    }
+
+    // A fetch then reads both partitions, and finds records only in one.
+    cluster.advance(100);
+    (5..7).for_each(|offset| produce(cluster, conn, busy, offset));
+
+    let (before, batch) = (cluster.packet_count, records(1_700_000_000_000, &["a"]));
+    let outcome = cluster.ask(conn, produce_frame(9, -1, &[("t", ID, busy, &batch), ("t", ID, quiet, &batch)]));
+    assert_eq!(produced(&outcome, 9), [Produced::at(7), Produced::at(5)]);
+    assert_eq!(cluster.packet_count - before, 2 * 2);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! | Way | Messages | When |
 //! |---|---|---|
-//! | One-way, on the fetcher's connection | None of its own: it shares a packet with the next fetch | The replicas are in an ISR above min ISR, the responses are small, and the connection is ready |
+//! | One-way, on the fetcher's connection | None of its own: it shares a packet with the next fetch | In an ISR above min ISR, if the responses are small and the connection is ready |
 //! | A fetch for no records, on another connection | A request and a response | Otherwise, and with a leader of release 0.4 or earlier |
 //!
 //! Neither is resent. A one-way acknowledgement is lost only with its connection, and the next fetch has the same offsets.

@@ -12,7 +12,8 @@ pub struct Now {
 #[derive(Debug)]
 pub(crate) struct Clock {
     pub(crate) now: Now,
-    /// The earliest unexpired deadline checked during this event. It is always in the future, so the host never spins.
+    /// The earliest unexpired deadline that `is_due` has checked during this event. The host sets its timer to it. It
+    /// is always in the future, so the host never busy-loops.
     pub(crate) wake_ms: Option<u64>,
     random: u64,
 }

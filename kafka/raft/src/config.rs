@@ -22,8 +22,8 @@ pub struct Config {
     pub auto_join: bool,
     /// Whether bootstrapping the quorum requires all voters.
     ///
-    /// With an empty log, this node needs the votes of all voters. It is meant for voters that format their own disks,
-    /// because a majority that had lost its disks would otherwise bootstrap a second quorum.
+    /// With an empty log, this node needs the votes of all voters. This setting is meant for voters that format their
+    /// own disks, because a majority that had lost its disks would otherwise bootstrap a second quorum.
     pub founds_unanimously: bool,
     /// The maximum bytes per Fetch or FetchSnapshot. A Fetch always returns the first batch, however large.
     pub fetch_bytes_max: i32,
@@ -77,7 +77,8 @@ impl Timeouts {
         self.fetch_ms.min(self.request_ms)
     }
 
-    /// Kafka always waits 500 ms. Here the wait shrinks with the timeouts, so that short ones can be used.
+    /// The `max_wait_ms` of a follower's Fetch. Kafka always uses 500 ms. Here it shrinks with the quorum's timeouts,
+    /// so that short timeouts can be configured.
     pub(crate) fn fetch_wait_ms(&self) -> i32 {
         (self.fetch_ms.min(self.request_ms) / 4).clamp(1, 500) as i32
     }

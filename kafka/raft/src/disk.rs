@@ -58,7 +58,7 @@ pub(crate) struct DiskQueue<T> {
     done_count: u64,
     /// The value that `done_count` will have once the last `SaveState` has completed.
     saved_at_count: u64,
-    /// The same for the last operation that is not a read.
+    /// The value that `done_count` will have once the last queued operation other than a read has completed.
     written_at_count: u64,
 }
 
@@ -69,8 +69,8 @@ impl<T> DiskQueue<T> {
 
     pub(crate) fn push(&mut self, op: DiskOp, completion: T) {
         if matches!((&op, self.waiting.back()), (DiskOp::SaveState(_), Some((DiskOp::SaveState(_), _)))) {
-            // The later state keeps every guarantee of the earlier one: it has a higher epoch, or only adds a vote or a
-            // leader.
+            // A queued write of `quorum-state` that has not started can be dropped in favour of the new one. The new
+            // state keeps every promise of the old: it has a higher epoch, or only adds a vote or a leader.
             self.waiting.pop_back();
         }
         let count = self.done_count + u64::from(self.outstanding.is_some()) + self.waiting.len() as u64 + 1;

@@ -21,7 +21,8 @@ pub struct LeaderAndEpoch {
     pub epoch: i32,
 }
 
-/// An action or notification for the host. It can be executed immediately, because what it depends on is durable.
+/// An action or notification for the host. It can be executed immediately, because the state machine emits it only
+/// after the votes and records that it depends on are flushed to disk.
 #[derive(Debug)]
 pub enum Effect {
     /// Send a request in the highest version that both sides support. The state machine handles timeouts and retries.
@@ -41,8 +42,8 @@ pub enum Effect {
     Committed(i64),
     /// Replace the applied state with this snapshot, which came from the leader.
     LoadSnapshot(OffsetAndEpoch),
-    /// The leader or epoch has changed. This node is named only once the host has applied everything that earlier
-    /// leaders wrote. From then until the next such effect, the host may append.
+    /// The leader or epoch has changed. This node is reported as the leader only once the host has applied everything
+    /// that earlier leaders wrote. From then until the next such effect, the host may append.
     Leader(LeaderAndEpoch),
     /// A fault to report to the operator. The state machine has rejected the offending message and continues.
     Alarm(Alarm),
@@ -59,8 +60,9 @@ pub enum Alarm {
     /// A response does not match its request.
     #[error("{0} sent a response that does not match the request")]
     Malformed(Address),
-    /// A duplicate node id: the leader at this address has the same id as this node. Its responses therefore name no
-    /// leader, and it cannot be followed.
+    /// A duplicate node id (imported as `DuplicateNodeId` where it is used): the leader at this address has the same
+    /// `node.id` as this node. A leader omits its id from responses to a node with that id, so this node cannot follow
+    /// it.
     #[error("the leader at {0} has this node's id")]
     Twin(Address),
     /// Two different nodes are reported as the leader of one epoch.

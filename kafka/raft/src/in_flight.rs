@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use crate::clock::Clock;
 use crate::voters::Address;
 
-/// Identifies an outbound request. Each state machine counts from 1, so it must never get another one's responses.
+/// Identifies an outbound request. Each state machine counts from 1, so the host must never pass it a response to a
+/// request of an earlier state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 

@@ -1,4 +1,5 @@
-//! KRaft, the consensus protocol of Kafka's metadata log, as a state machine: events in, effects out.
+//! KRaft, the consensus protocol of Kafka's metadata log, as a state machine: events in, effects out. The *host* is the
+//! program that embeds it and performs its I/O, in Ringlog the broker.
 //!
 //! KRaft is pull-based Raft (KIP-595): followers fetch, and the fetch offset acknowledges everything below it.
 //! Snapshots follow KIP-630, voter changes KIP-853, and pre-votes KIP-996. Start reading at [`Quorum`] and [`Effect`].

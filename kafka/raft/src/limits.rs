@@ -4,7 +4,8 @@
 pub const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The largest snapshot that is fetched.
 pub const SNAPSHOT_BYTES_MAX: u64 = 16 << 30;
-/// The highest end offset of a snapshot. Only a snapshot makes offsets jump, so they never come near an overflow.
+/// The highest end offset of a snapshot. Only a snapshot makes offsets jump, so with this limit offsets never come near
+/// an overflow.
 pub const SNAPSHOT_OFFSET_MAX: i64 = 1 << 62;
 /// The maximum number of voters in a quorum.
 pub const VOTERS_MAX: usize = 64;
@@ -24,10 +25,10 @@ pub const DISK_QUEUE_MAX: usize = 4096;
 pub const WAIT_MS_MAX: u64 = 120_000;
 /// An alarm is not repeated within this time.
 pub const ALARM_INTERVAL_MS: u64 = 60_000;
-/// The maximum number of distinct alarms within that time.
+/// The maximum number of distinct alarms that are raised within one rate-limiting period.
 pub const ALARMS_MAX: usize = 16;
 
 // The largest voter set fits into one batch.
 const _: () = assert!(VOTERS_MAX * ENDPOINTS_MAX * (2 * NAME_BYTES_MAX + 64) < BATCH_BYTES_MAX);
-// One append can wake every waiting fetch, and each gets its read.
+// One append can complete every waiting fetch, and the disk queue must have room for a read for each of them.
 const _: () = assert!(WAITING_FETCHES_MAX < DISK_QUEUE_MAX);

@@ -1,7 +1,8 @@
 //! The time by which timeouts are extended while disks are slow. On healthy disks it is zero.
 //!
 //! Every step of an election waits for a flush, here or on a peer. Peers do not report their latency, so a replica uses
-//! its own disk as the estimate. If only the others are slow, its candidacies keep failing, and it backs off instead.
+//! its own disk as the estimate. If only the others are slow, its candidacies keep failing, and it extends its timeouts
+//! by an exponential backoff instead.
 
 /// The disk latency that the configured timeouts already allow for.
 const TOLERATED_DISK_LATENCY_MS: u64 = 100;
@@ -13,7 +14,8 @@ const SEGMENT_OP_LATENCY_FACTOR: u64 = 8;
 const EXTENSION_MS_MAX: u64 = 40_000;
 /// How long a measurement or a backoff stays in effect.
 const EXPIRY_MS: u64 = 30_000;
-/// This many consecutive candidacies are attributed to split votes, and cause no backoff.
+/// This many consecutive failed candidacies are attributed to split votes rather than to slow disks, and do not extend
+/// the timeouts.
 const CANDIDACIES_BEFORE_BACKOFF: u32 = 2;
 const BACKOFF_MS_MIN: u64 = 500;
 const BACKOFF_MS_MAX: u64 = 16_000;
@@ -42,8 +44,8 @@ pub(crate) struct TimeoutExtension {
 }
 
 impl TimeoutExtension {
-    /// The time to add to a timeout. An outstanding operation already counts, so the first slow flush causes no
-    /// election.
+    /// The time to add to a timeout. A disk operation that is still in progress counts with its duration so far, so
+    /// even the first slow flush causes no election.
     pub(crate) fn ms(&self, now_ms: u64) -> u64 {
         if marks::injected_bug!("quorum: keep short timeouts on slow disks") {
             return 0;
@@ -95,7 +97,8 @@ impl TimeoutExtension {
         }
     }
 
-    /// The backoff stays until it expires, because the peers that needed it are still slow.
+    /// Records that the quorum has committed a record, which resets the count of candidacies. The backoff stays until
+    /// it expires, because the peers that needed it may still be slow.
     pub(crate) fn committed(&mut self) {
         self.candidacies = 0;
     }

@@ -71,7 +71,7 @@ enum Step {
         at_ms: u64,
     },
     Sent,
-    /// Holds the response's header and body until this metadata version has been applied.
+    /// Holds the response's header and body until the metadata log has been applied up to this offset.
     Answered(Vec<u8>, i64),
 }
 
@@ -213,7 +213,8 @@ impl<C: Chunk> Forwards<C> {
         }
     }
 
-    /// Sends and completes the requests that are due. `applied` is the metadata version that all shards have applied.
+    /// Sends and completes the requests that are due. `applied` is the offset up to which all shards have applied the
+    /// metadata log.
     pub(crate) fn drive(&mut self, cx: &mut Context<'_>, applied: i64, timer: &mut Timer) {
         let ended = self.by_id.extract_if(.., |_, forward| match forward.step {
             Step::Sent => false,

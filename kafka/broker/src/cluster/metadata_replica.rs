@@ -39,7 +39,8 @@ pub(crate) struct MetadataReplica {
     pub(crate) recovered: Option<MetadataImage>,
     /// The batches that are not applied to the image yet, each with its end offset.
     unapplied: VecDeque<(i64, Vec<u8>)>,
-    /// What the controller has computed for those batches. It replaces their replay once they are committed.
+    /// The image that the controller has already computed for the unapplied batches. Once they are committed, it is
+    /// used instead of replaying them.
     pub(crate) planned: Option<MetadataImage>,
     /// The part of the leader's snapshot that has been fetched so far.
     incoming: Vec<u8>,
@@ -74,7 +75,8 @@ impl MetadataReplica {
             (Replay::new(empty_image(settings)), raft::Snapshot::default(), Default::default());
         if let Some((id, bytes)) = &found.snapshot {
             (checked, snapshot) = (SnapshotReader::new(*id).read(bytes)?.finish()?, (*id, bytes.len()));
-            // What formatting wrote reaches the image through the log.
+            // The bootstrap snapshot, at offset 0, is not applied. The first leader copies what is needed from it into
+            // the log.
             if id.offset > 0 && (restored.is_none() || cfg!(debug_assertions)) {
                 replay.restore(id.offset, bytes)?;
             }
@@ -126,7 +128,7 @@ impl MetadataReplica {
         self.replay.image()
     }
 
-    /// Whether the committed records end within a transaction.
+    /// Whether the committed records end within a metadata transaction (KIP-868).
     pub(crate) fn is_in_transaction(&self) -> bool {
         self.replay.is_in_transaction()
     }
@@ -171,7 +173,8 @@ impl MetadataReplica {
                 while let Some((_, batch)) = self.unapplied.pop_front_if(|(end, _)| *end <= *offset) {
                     let was_finalized = self.image().features().contains_key(RINGLOG_VERSION);
                     self.bytes_since_snapshot += self.replay.batches(&batch)?;
-                    // A Kafka controller exits when it replays a level that it lacks, even if a later record lowers it.
+                    // A Kafka controller exits when it replays a feature level that it does not support, even if a
+                    // later record lowers it.
                     if was_finalized && !self.image().features().contains_key(RINGLOG_VERSION) {
                         self.replace_log();
                     }
@@ -193,7 +196,8 @@ impl MetadataReplica {
     }
 
     fn adopt(&mut self, planned: MetadataImage) -> Result<(), ReplayError> {
-        // Only a replay notices a lowered feature, and only this image forgets deleted topics.
+        // Fall back to replaying the records if the features or the deleted topics differ: only a replay reacts to a
+        // lowered feature level, and only this replica's image forgets the ids of deleted topics.
         let own = self.image();
         if !self.replay.is_understood() || (own.features(), own.deleted()) != (planned.features(), planned.deleted()) {
             return Ok(());
@@ -208,7 +212,8 @@ impl MetadataReplica {
     }
 
     fn keep(&mut self, batches: &[u8]) {
-        // A private log gets its origin when it is shared.
+        // The log's origin is the identity that tells it from the log of another cluster with the same cluster id. A
+        // standalone node's log gets that identity only once a controller address is configured.
         if self.image().settings().cluster().has_quorum_address() {
             iter_batches(batches).flatten().for_each(|batch| self.origin.note(&batch));
         }
@@ -222,7 +227,7 @@ impl MetadataReplica {
         Ok(())
     }
 
-    /// The next snapshot is taken at once, and nothing before it is kept.
+    /// Makes a snapshot due at once, after which the log before that snapshot is deleted.
     pub(crate) fn replace_log(&mut self) {
         self.wants_replacement = true;
     }
@@ -241,7 +246,8 @@ impl MetadataReplica {
             self.replacement = Some(id);
         }
 
-        // A node without peers would import a directory whose deletion it has forgotten, so frequent snapshots must not hasten that.
+        // A single node imports any partition directory of an unknown topic, including that of a deleted topic whose id
+        // it has forgotten. So deleted ids are forgotten by the amount of changes, not by the number of snapshots.
         self.bytes_since_deleted += std::mem::take(&mut self.bytes_since_snapshot);
         if self.image().has_peers() || self.bytes_since_deleted >= SNAPSHOT_EVERY_BYTES {
             if self.is_every_log_dir_online() {

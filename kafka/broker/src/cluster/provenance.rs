@@ -48,7 +48,8 @@ impl LogOrigin {
         if batch.base_offset() == 0 {
             *self = LogOrigin { id: None, first_crc: Some(batch.crc()) };
         } else if !batch.is_control() {
-            // A leader writes records only once all before its epoch is committed.
+            // The first batch is now known to be committed, because a leader writes data records only after all records
+            // of earlier epochs are committed.
             self.id = self.id.or(self.first_crc.map(u64::from));
         }
     }

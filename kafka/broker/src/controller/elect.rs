@@ -8,8 +8,9 @@
 //! | the last leader, if it still has its directory | all, if both are empty |
 //! | the first running replica | all, in an unclean election |
 //!
-//! The last three rows are Kafka's rules, for partitions with a replica that does not report its log. Other partitions stay without a
-//! leader here, and get one from `compare`.
+//! The last three rows are Kafka's rules, for partitions with a replica that does not report its log. If all replicas
+//! report their logs, as Ringlog brokers do, the partition stays without a leader here, and `compare` elects one by
+//! comparing those logs.
 
 use super::compare::Choice;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING, UNASSIGNED_DIRECTORY, directory_of};
@@ -108,7 +109,7 @@ pub(super) fn decide(
         }
     }
     if !image.has_elr() && new.isr.is_empty() {
-        // Without the feature, the last members stay in the ISR.
+        // Without eligible leader replicas (KIP-966), the last members stay in the ISR.
         new.isr.clone_from(&eligible);
     }
 

@@ -20,7 +20,7 @@ use protocol::btree::CollectBTree;
 use protocol::{Reader, Uuid};
 use std::collections::BTreeMap;
 
-/// The id of the nonexistent broker under which they are stored.
+/// The id of the nonexistent broker under whose configs the generations are stored.
 const RESOURCE: &str = protocol::internal::state::GENERATIONS_BROKER;
 const STORE_EVERY_MS: u64 = 60_000;
 /// More directories than a registration can have.

@@ -52,7 +52,7 @@ pub(crate) const COMPARE_WAIT_MS: u64 = 3_000;
 pub const REBALANCED_MAX: usize = 1_000;
 
 /// In a cluster, a change is split into batches of about this size. Only a change of some 100,000 leaders is that
-/// large, and a new controller completes it if it is interrupted.
+/// large, and if a failover interrupts it, the new controller elects the remaining partition leaders.
 pub const BATCH_BYTES: usize = 6 << 20;
 
 const _: () = assert!(BATCH_BYTES + (1 << 20) < raft::limits::BATCH_BYTES_MAX, "the last record fits, too");

@@ -1,7 +1,8 @@
 //! The controller: the only writer of the metadata log. It is a state machine without I/O, and runs on shard 0.
 //!
 //! [`metadata`](crate::metadata) defines the records, and [`plan`] turns a request into records.
-//! `serve::controller_host` drives the controller, and `api` has the request handlers.
+//! `serve::controller_host` drives the controller, and `api` has the request handlers. An image's `version()` is the
+//! offset up to which it reflects the metadata log, and is unrelated to the `metadata.version` feature.
 
 pub(crate) mod balancer;
 pub(crate) mod bucket_steps;
@@ -57,7 +58,8 @@ pub enum ControllerOutput {
         /// The batch, with its offsets assigned. In a cluster there may be several, with all changes up to `ticket`.
         batch: Vec<u8>,
     },
-    /// Send this image to every shard, and call [`Controller::applied`] as each applies it.
+    /// This image is now committed. Call [`Controller::applied`] for each shard that the controller was created with.
+    /// The broker only acknowledges it, because its shards get their images from the quorum's commits.
     Publish(Arc<MetadataImage>),
     /// The change is durable and every shard has applied it, or it has failed and was rolled back.
     Done {
@@ -76,7 +78,8 @@ struct Staged {
     image: Arc<MetadataImage>,
     /// Empty once it has been submitted to the log.
     batch: Vec<u8>,
-    /// The number of unclean leader elections in it. They count once it is durable, because it may be rolled back.
+    /// The number of unclean leader elections in this change. They are counted only once the change is committed,
+    /// because it may be rolled back.
     unclean_elections: u64,
 }
 
@@ -103,7 +106,8 @@ pub struct Controller {
     /// The changes that are staged but not durable, oldest first. The last one's image is `newest`. Only one append is
     /// in flight at a time.
     in_flight: VecDeque<Staged>,
-    /// The changes that are published but not yet applied by every shard, with their image versions.
+    /// The changes that are published but not yet applied by every shard, each with the metadata log offset of its
+    /// image.
     published: VecDeque<(i64, ChangeTicket)>,
     /// The version that each shard has applied.
     applied: Vec<i64>,
@@ -142,10 +146,11 @@ impl Controller {
         self.stage(plan);
     }
 
-    /// Adopts the committed image, unless a change is in flight. This is needed because the quorum appends records of
-    /// its own between the controller's.
+    /// Adopts the committed image, unless a change is in flight. The controller's own image would otherwise fall behind
+    /// the log, to which the quorum also appends control records.
     pub fn follow(&mut self, committed: &MetadataImage) {
-        // An image of the same version is adopted too, because only the log's image drops deleted topics.
+        // An image at the same offset is adopted too, because only the image that is built from the log forgets the ids
+        // of deleted topics.
         if self.in_flight.is_empty() && committed.version() >= self.durable.version() {
             self.durable = Arc::new(committed.clone());
             self.newest = Arc::clone(&self.durable);
@@ -157,7 +162,7 @@ impl Controller {
         &self.newest
     }
 
-    /// The number of unclean leader elections that this controller has made durable.
+    /// The number of unclean leader elections that this controller has committed.
     pub fn unclean_elections(&self) -> u64 {
         self.unclean_elections
     }
@@ -204,7 +209,8 @@ impl Controller {
         self.stage(plan)
     }
 
-    /// Submits all waiting changes in one append. One at a time, they would queue without bound on a slow disk.
+    /// Submits all waiting changes in one append. If they were appended one at a time, their queue could grow without
+    /// bound on a slow disk.
     fn append_next(&mut self) {
         let mut batches = self.in_flight.iter_mut().map(|staged| std::mem::take(&mut staged.batch));
         let mut batch = batches.next().unwrap_or_default();
@@ -237,7 +243,7 @@ impl Controller {
         }
     }
 
-    /// Records that a shard has applied the image of this version.
+    /// Records that a shard has applied the metadata log up to the offset `version`.
     pub fn applied(&mut self, shard: ShardId, version: i64) {
         if let Some(applied) = self.applied.get_mut(usize::from(shard.0)) {
             *applied = version.max(*applied);

@@ -42,8 +42,8 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// The sessions of a new active controller. The broker on the node of the `predecessor` gets a shorter one, because
-    /// it has already been silent for an election timeout.
+    /// The sessions of a new active controller. `predecessor` is the node of the previous active controller. Its broker
+    /// gets a shorter session, because it has already been silent for an election timeout.
     pub fn new(image: &MetadataImage, predecessor: Option<i32>, now_ms: u64) -> Self {
         let mut sessions = Sessions { checked_ms: now_ms, ..Sessions::default() };
         let timeouts = image.settings().cluster().quorum_timeouts;
@@ -140,7 +140,8 @@ impl Sessions {
     /// `timeout_extension_ms`.
     pub(crate) fn extend_for_controller_discovery(&mut self, image: &MetadataImage, timeout_extension_ms: u64) {
         let observers = self.by_broker.iter_mut().filter(|(id, _)| !image.members().controllers.contains_key(id));
-        // They wait for one fetch timeout and one request timeout.
+        // Such a broker may wait for one fetch timeout and one request timeout before it finds the controller, and both
+        // are extended.
         observers.for_each(|(_, session)| session.expires_ms += 2 * timeout_extension_ms);
     }
 
@@ -194,7 +195,8 @@ impl Sessions {
         let is_expired = |session: &Session| {
             let grace_ms = match session {
                 Session { has_exited: true, .. } => 0,
-                // A closed connection is better evidence than silence.
+                // A closed connection is stronger evidence of a failure than missing heartbeats, so this broker gets
+                // only a quarter of the extra time.
                 Session { conn: Some(_), last_heartbeat_ms: None, .. } => self.grace_ms / 4,
                 _ => self.grace_ms,
             };

@@ -147,8 +147,9 @@ impl GroupCoordinator {
         if key_bytes > self.cx.settings.batch_bytes_max { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
     }
 
-    /// Reserves the memory that a commit adds, so that the commits in flight cannot exceed the limit together.
-    /// Without room, the offsets that add nothing are still written, except in a transaction.
+    /// Reserves the memory that a commit adds, so that the commits in flight cannot exceed the limit together. If the
+    /// memory limit is reached, offsets that only replace existing ones are still written, unless the commit is
+    /// transactional.
     fn reserve_offsets(
         &mut self,
         request: &CommitRequest,
@@ -167,7 +168,8 @@ impl GroupCoordinator {
             }
         };
 
-        // A region cannot fail over without its baseline.
+        // `BASELINE_GROUP` is an internal group that replication between regions commits to. It is exempt from the
+        // memory limit, because a region failover needs its offsets.
         let memory = &mut self.cx.offset_memory;
         let has_room = if group.is_some() { memory.fits_hard_limit(bytes) } else { memory.has_room(bytes) };
         if has_room || request.group.as_str() == BASELINE_GROUP {
@@ -297,7 +299,8 @@ impl ClassicGroup {
             return Err(ErrorCode::IllegalGeneration);
         }
         match self.state {
-            // The member has the new generation, but not yet its assignment.
+            // In CompletingRebalance the member has the new generation, but not yet its assignment, so it must not
+            // commit.
             State::CompletingRebalance { .. } if request.transaction.is_none() => Err(ErrorCode::RebalanceInProgress),
             _ => Ok(()),
         }

@@ -44,7 +44,8 @@ pub(crate) struct GroupCoordinator {
     pub(super) partition_count: i32,
     /// The topics that were deleted while a partition was loading, by partition.
     pub(super) topics_deleted_during_load: HashMap<i32, BTreeSet<Arc<str>>>,
-    /// The transactional offsets that wait for a marker, by partition of `__consumer_offsets` and producer id.
+    /// The pending transactional offsets, which wait for a transaction marker, by partition of `__consumer_offsets` and
+    /// producer id.
     pub(super) staged: HashMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
     /// The settings, clock, metadata and memory pools, and the outputs, timers and appends in flight.
     pub(super) cx: GroupContext,
@@ -163,8 +164,9 @@ impl GroupCoordinator {
     /// Returns the next output. Call it after every input, until it returns `None`.
     pub(crate) fn poll_output(&mut self) -> Option<GroupOutput> {
         loop {
-            // An oversized append never reaches the log. Failing it here keeps its continuation from running in the
-            // middle of the handler that issued it.
+            // An append that exceeds the maximum batch size never reaches the log. It is failed here, and not when it
+            // is issued, so that its completion handler does not run in the middle of the request handler that issued
+            // it.
             while let Some(token) = self.cx.pop_oversized() {
                 self.appended(self.cx.now, token, Err(ErrorCode::MessageTooLarge));
             }
@@ -172,8 +174,8 @@ impl GroupCoordinator {
             // Held heartbeats are checked once here, and not at each place that changes a group.
             self.recheck_holds();
             match self.cx.pop()? {
-                // The intent to change a share group's state is stored (`share/change.rs`). The coordinator sends this
-                // reply to itself, so the caller never sees it.
+                // Share groups only: the record that announces a change of share state has been written
+                // (`share/change.rs`). The coordinator sends this reply to itself, so the caller never sees it.
                 GroupOutput::Reply { to, reply: Reply::ShareIntent(result) } => self.share_intent_stored(to.0, result),
                 output => return Some(output),
             }
@@ -183,7 +185,8 @@ impl GroupCoordinator {
     /// Reports the result of a [`GroupOutput::Append`], and runs its continuation. `Ok` means that the records are
     /// durable: the high watermark has passed them, as with acks=all.
     ///
-    /// The group may have been deleted or reloaded in the meantime, so it is looked up by its incarnation.
+    /// The group may have been deleted or reloaded in the meantime, so it is looked up by its incarnation, a number
+    /// that tells apart successive groups with the same id.
     pub(crate) fn appended(&mut self, now: Now, token: AppendToken, result: Result<(), ErrorCode>) {
         self.cx.now = now;
         let Some(Pending { group: id, incarnation, then }) = self.cx.take_pending(token) else { return };
@@ -208,8 +211,9 @@ impl GroupCoordinator {
                     written.iter().for_each(|it| self.note_staged(partition, producer_id, &id, &it.at));
                 }
 
-                // While the append waited for the transaction coordinator, the tombstones of a deleted topic may have
-                // overtaken it. Such offsets need tombstones of their own.
+                // A transactional commit waits for transaction verification (KIP-890). If its topic was deleted
+                // meanwhile, the tombstones for that topic's offsets precede the commit in the log, so its offsets need
+                // tombstones of their own.
                 let staged = written.iter().filter(|_| producer_id.is_some() && result.is_ok()).map(|it| &it.at);
                 let orphans: Vec<_> = staged.filter(|at| self.cx.image.topic(&at.topic).is_none()).cloned().collect();
                 if let Some(group) = self.find_incarnation(&id, incarnation) {

@@ -210,8 +210,8 @@ impl Group {
         (OffsetDeleteReply { error: ErrorCode::None, topics }, removed)
     }
 
-    /// Removes a deleted topic's offsets from memory at once, because their tombstones fail while the log is under min
-    /// ISR.
+    /// Removes a deleted topic's offsets from memory at once, without waiting for their tombstones, which cannot be
+    /// written while `__consumer_offsets` is under min ISR.
     fn drop_topic(&mut self, cx: &mut GroupContext, topic: &str) {
         self.forget_share_topic(cx, topic);
         let removed = self.offsets.keys_of(topic);

@@ -81,7 +81,8 @@ pub(crate) enum Reply {
 /// What the coordinator does once an append is durable or has failed.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    /// Nothing waits for the record of a new or newly empty group. A failure only matters after a reload.
+    /// Nothing waits for the record of a new or newly empty group. If its append fails, that has no effect until the
+    /// partition is loaded again.
     Nothing,
     /// Send the leader's assignment to the members.
     Assign {

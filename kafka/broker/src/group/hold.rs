@@ -1,14 +1,15 @@
-//! Held heartbeats, a form of long polling. The response to a heartbeat with nothing to report is held until there is
-//! something: a rebalance, a new assignment or epoch, or the end of the membership. Members thus learn of a change when
-//! it happens, and not with their next heartbeat. A hold also ends, with an unchanged response, when it times out or
-//! the client sends another request.
+//! Held heartbeats, a form of long polling. The coordinator holds back the response to a heartbeat until it has
+//! something to report: a rebalance, a new assignment or epoch, or the end of the membership. Members thus learn of a
+//! change when it happens, and not with their next heartbeat. A hold also ends, with an unchanged response, when it
+//! times out or the client sends another request.
 //!
 //! The session restarts when the heartbeat arrives, and the hold does not extend it. `client/heartbeat_hold.rs`
 //! decides which clients tolerate a hold, and detects their next request. There is no KIP for this: Kafka responds to
 //! every heartbeat at once.
 //!
-//! In the classic protocol a hold lasts until the next heartbeat. In the consumer protocol it ends before the member's
-//! heartbeat interval does. It never exceeds `group.heartbeat.hold.ms` or a third of the session timeout.
+//! In the classic protocol a hold can last until the client sends its next heartbeat. In the consumer protocol a hold
+//! ends before the member's next heartbeat is due. A hold never exceeds `group.heartbeat.hold.ms` or a third of the
+//! session timeout.
 
 use super::classic::heartbeat::HeartbeatRequest;
 use super::classic::state::State;
@@ -26,7 +27,8 @@ use crate::client::heartbeat_hold::HoldEndReason;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// The protocol name of Kafka Streams. Its consumers close without leaving the group, and first wait for all responses.
+/// The protocol name of Kafka Streams. Its consumers send no LeaveGroup when they close, but wait for their requests in
+/// flight, so a held heartbeat would delay the close.
 const STREAMS_PROTOCOL_NAME: &str = "stream";
 
 /// A heartbeat whose response is being held.
@@ -49,7 +51,8 @@ impl HeldHeartbeat {
 #[derive(Debug, Default)]
 struct MemberHold {
     held: Option<(RequestTicket, HeldHeartbeat)>,
-    /// Its connection closed during a hold. The client may have timed out, so its heartbeats are no longer held.
+    /// The member's connection closed during a hold. The client may have timed out, so its heartbeats are no longer
+    /// held.
     has_disconnected: bool,
 }
 
@@ -188,7 +191,8 @@ impl GroupCoordinator {
         let group = group.clone();
         let member = member.clone();
 
-        // A member has at most one hold. An earlier one belongs to a connection that the client has given up.
+        // A member has at most one held heartbeat. An earlier one belongs to a connection that the client has
+        // abandoned, so respond to it now.
         self.release_hold(&group, &member);
         self.cx.set_timer(Timer::Hold(group.clone(), member.clone()), ms);
         self.holds.member_mut(&group, &member).held = Some((to, heartbeat));
@@ -242,8 +246,9 @@ impl GroupCoordinator {
                 let outcome = match &heartbeat {
                     HeldHeartbeat::Classic(heartbeat) => match self.check_heartbeat(heartbeat) {
                         Err(error) => Some(Reply::Heartbeat(error)),
-                        // A heartbeat passes while its partition is loaded again. The member is unknown until then, so
-                        // `prune` would drop the hold without a response.
+                        // Heartbeats succeed while the coordinator is loading the group's partition of
+                        // `__consumer_offsets`. Respond with NONE now: the member is unknown during the load, so
+                        // `prune` would drop its held heartbeat without a response.
                         Ok(()) => self.check_active(&id).is_err().then_some(Reply::Heartbeat(ErrorCode::None)),
                     },
                     HeldHeartbeat::Consumer(heartbeat) => self
@@ -275,7 +280,7 @@ impl GroupCoordinator {
         let mut replies = replies.into_iter();
         match self.groups.get_mut(id) {
             Some(group) => {
-                // The first reply goes with the records. The others then queue behind the same append.
+                // The first reply is passed along with the records. The other replies then wait for that same append.
                 let first = replies.next();
                 if first.is_some() || !records.is_empty() {
                     group.store(&mut self.cx, records, first);

@@ -7,8 +7,8 @@ pub(crate) const MEMBER_PROTOCOLS_BYTES_MAX: usize = 16 << 20;
 /// The memory of a member besides its metadata, in bytes: its entries in tables, timers and records.
 pub(crate) const MEMBER_OVERHEAD_BYTES: usize = 1 << 10;
 
-/// Each heartbeat allocates its member id anew. The member table, the index of holders and the timers may each keep
-/// another copy.
+/// Each heartbeat allocates its member id anew. The member table, the index of partition owners and the timers may each
+/// keep another copy.
 pub(crate) const MEMBER_ID_COPIES: usize = 4;
 
 /// Bytes in memory of one protocol of a classic member, besides its name and metadata.
@@ -17,8 +17,8 @@ pub(crate) const PROTOCOL_OVERHEAD_BYTES: usize = 64;
 /// A group id, protocol type or transactional id of more bytes than this is oversized.
 pub(crate) const REGULAR_NAME_BYTES_MAX: usize = 512;
 
-/// A coordinator's oversized names may take its shard's share of its memory limit divided by this. Beyond it, new
-/// groups and producers need names of regular size.
+/// Oversized names may use at most this fraction (as a divisor) of a coordinator's memory limit on one shard. Beyond
+/// that, new groups and producers need names of regular size.
 pub(crate) const OVERSIZED_NAMES_DIVISOR: usize = 4;
 
 /// The absolute limit on the memory of a coordinator's oversized names.
@@ -33,11 +33,11 @@ pub(crate) const GROUP_BYTES: usize = 1_536;
 /// Estimated bytes in memory of a topic in a group's offsets: the first node of its map.
 pub(crate) const OFFSET_TOPIC_BYTES: usize = 1 << 10;
 
-/// Estimated bytes in memory of a committed or staged offset.
+/// Estimated bytes in memory of a committed offset, or of a pending transactional one.
 pub(crate) const OFFSET_BYTES: usize = 256;
 
-/// Bytes of metadata that this includes, so that a consumer whose metadata varies a little can still commit at the
-/// limit.
+/// The bytes of an offset's metadata string that `OFFSET_BYTES` already includes, so that a consumer whose metadata
+/// varies a little can still commit at the memory limit.
 pub(crate) const OFFSET_METADATA_BYTES: usize = 64;
 
 /// Estimated bytes in memory of a consumer group that has members: the first nodes of its maps.
@@ -47,10 +47,10 @@ pub(crate) const CONSUMER_GROUP_BYTES: usize = 4 << 10;
 /// owners.
 pub(crate) const ASSIGNED_PARTITION_BYTES: usize = 128;
 
-/// The same of a topic in one member's target and current assignment, without its partitions.
+/// Estimated bytes in memory of a topic in one member's target and current assignment, without its partitions.
 pub(crate) const ASSIGNED_TOPIC_BYTES: usize = 256;
 
-/// The same of a topic that a regular expression matches.
+/// Estimated bytes in memory of a topic that a regular expression matches.
 pub(crate) const MATCHED_TOPIC_BYTES: usize = 32;
 
 /// The pending members of a group: ids that were sent with MEMBER_ID_REQUIRED and have not joined yet. Each expires

@@ -24,8 +24,8 @@ impl MemberMemory {
         self.pool.used()
     }
 
-    /// Whether a member may use `bytes` in place of its current charge, which is `None` for a new member. A member may
-    /// always shrink, and the only member may exceed the limit.
+    /// Whether a member may use `bytes` in place of its current charge, the memory that it counts against the limit now
+    /// (`None` for a new member). A member may always shrink, and the only member may exceed the limit.
     pub(crate) fn has_room_for(&self, bytes: usize, current: Option<&Charge>) -> bool {
         let before = current.map_or(0, Charge::bytes);
         self.used() <= before || self.pool.has_room((bytes + MEMBER_OVERHEAD_BYTES).saturating_sub(before))
@@ -39,7 +39,8 @@ impl MemberMemory {
 }
 
 /// The memory budget for oversized strings that outlive their clients: group ids, protocol types or transactional ids.
-/// Short ones are not charged, so a client that uses the budget up locks out no ordinary one.
+/// Short ones are not charged, so a client that exhausts this budget does not affect clients with names of regular
+/// size.
 #[derive(Debug)]
 pub(crate) struct OversizedNameBudget(MemberMemory);
 

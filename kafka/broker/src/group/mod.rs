@@ -7,7 +7,9 @@
 //! In this module a record is *durable* once the high watermark of its `__consumer_offsets` partition has passed it, as
 //! with acks=all. In the `raft` crate, by contrast, the word means flushed to the local disk.
 //!
-//! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
+//! The `marks` macros are hooks for the simulator. `marks::reached!` is a coverage marker, and has no effect on
+//! behaviour. `marks::injected_bug!` is false in a normal build: the simulator enables it, to check that its tests find
+//! the bug that the string describes.
 
 pub(crate) mod classic;
 pub(crate) mod commit;

@@ -1,6 +1,6 @@
 //! The committed offsets of a group. Only durable ones can be fetched. Commits in flight are counted, so that a
-//! deletion covers them too. A transactional offset is staged until its marker arrives. Among several commits, the one
-//! with the latest record wins, regardless of the order of their markers.
+//! deletion covers them too. A transactional offset is pending until its transaction marker arrives. Among several
+//! commits, the one with the latest record wins, regardless of the order of their markers.
 
 use super::ids::GroupId;
 use super::limits::{GROUP_BYTES, OFFSET_BYTES, OFFSET_METADATA_BYTES, OFFSET_TOPIC_BYTES, REGULAR_NAME_BYTES_MAX};
@@ -95,7 +95,8 @@ pub(crate) struct Offsets {
 impl Offsets {
     /// Creates an empty set of offsets.
     pub(crate) fn new(group: &GroupId) -> Self {
-        // The tombstones of a group are encoded at once, and each repeats its id.
+        // An oversized group id counts once per offset: deleting the group encodes a tombstone for every offset at
+        // once, and each tombstone repeats the id.
         let id_bytes = group.as_str().len();
         let offset_bytes = OFFSET_BYTES + if id_bytes > REGULAR_NAME_BYTES_MAX { id_bytes } else { 0 };
         let mut charge = Charge::default();
@@ -113,7 +114,7 @@ impl Offsets {
     }
 
     /// The bytes that a commit would add permanently. Replacing an offset adds nothing unless its metadata grows. That
-    /// also holds in a transaction, unless another producer has staged the same partition.
+    /// also holds in a transaction, unless another producer has a pending transactional offset for the same partition.
     pub(crate) fn growth<'a>(
         &self,
         commit: impl Iterator<Item = (&'a TopicPartition, &'a Committed)>,
@@ -159,7 +160,7 @@ impl Offsets {
         all.filter_map(|(topic, partition, slot)| Some((topic, partition, slot.durable.as_ref()?)))
     }
 
-    /// The partitions that have an offset, whether durable, staged or in flight.
+    /// The partitions that have an offset, whether durable, pending in a transaction, or being written.
     pub(crate) fn keys(&self) -> Vec<TopicPartition> {
         self.keys_if(|_, _| true)
     }
@@ -169,7 +170,8 @@ impl Offsets {
         self.keys_if(|name, _| &**name == topic)
     }
 
-    /// The partitions whose durable offset satisfies a condition, and that have no commit staged or in flight.
+    /// The partitions whose durable offset satisfies a condition, and that have no pending transactional offset and no
+    /// commit in flight.
     pub(crate) fn settled_if(&self, mut condition: impl FnMut(&Arc<str>, &Committed) -> bool) -> Vec<TopicPartition> {
         self.keys_if(|topic, slot| {
             slot.writing == 0 && slot.staged.is_empty() && slot.durable.as_ref().is_some_and(|c| condition(topic, c))
@@ -185,7 +187,7 @@ impl Offsets {
         keys
     }
 
-    /// The partitions with a transactional offset that is staged or in flight.
+    /// The partitions with a transactional offset that is pending or being written.
     pub(crate) fn unstable(&self) -> Vec<TopicPartition> {
         self.keys_if(|_, slot| slot.staging > 0 || !slot.staged.is_empty())
     }
@@ -219,7 +221,7 @@ impl Offsets {
         self.update(&at, |slot| slot.replace(committed));
     }
 
-    /// Stages a transactional offset that was replayed from the log.
+    /// Adds a pending transactional offset that was replayed from the log.
     pub(crate) fn stage(&mut self, at: TopicPartition, producer_id: i64, committed: Committed) {
         self.update(&at, |slot| slot.stage(producer_id, committed));
     }

@@ -150,7 +150,8 @@ impl Group {
         }
     }
 
-    /// Ties `then` to this incarnation of the group, for an append of its records.
+    /// Builds the record of an append in flight: `then` runs when the append completes, on this group and not on a
+    /// later group with the same id.
     pub(crate) fn pending(&self, then: Continuation) -> Pending {
         Pending { group: self.id.clone(), incarnation: self.incarnation, then }
     }

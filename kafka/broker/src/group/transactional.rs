@@ -1,7 +1,8 @@
-//! Transactional offsets (KIP-98, KIP-447). They are staged once their record is durable, and become visible with their
-//! producer's COMMIT marker. Loading and active partitions use the same code.
+//! Transactional offsets (KIP-98, KIP-447). They are pending once their record is durable, and become visible with
+//! their producer's COMMIT marker. Loading and active partitions use the same code.
 //!
-//! A pending transactional offset becomes stable once a plain commit supersedes it, since it can no longer take effect.
+//! A partition's offset counts as stable again (KIP-447) once a later non-transactional commit supersedes its pending
+//! transactional offset, which can then no longer take effect.
 
 use super::coordinator::GroupCoordinator;
 use super::ids::GroupId;
@@ -22,7 +23,8 @@ impl GroupCoordinator {
         self.staged.entry((partition, producer_id)).or_default().entry(group.clone()).or_default().insert(at.clone());
     }
 
-    /// Applies a producer's committed transaction marker to its staged offsets.
+    /// Applies a producer's COMMIT or ABORT marker, once it is durable, to that producer's pending transactional
+    /// offsets.
     pub(crate) fn end_transaction(&mut self, partition: i32, producer_id: i64, is_commit: bool) {
         for (id, staged) in self.staged.remove(&(partition, producer_id)).unwrap_or_default() {
             // A group that is being deleted needs the marker too, because it is restored if the deletion fails.

@@ -1,6 +1,7 @@
 //! Registration, heartbeats, and the publication of committed metadata to the shards.
 //!
-//! A broker never acts on an image from before its registration, because the roles in it belong to a previous process.
+//! A broker never acts on an image from before its registration, because the partition leaderships in such an image
+//! were given to a previous process.
 
 use super::{Context, MemberCall, Membership};
 use crate::cluster::health::NodeHealth;
@@ -93,7 +94,7 @@ impl Membership {
             }
         }
         // While no leader is known, heartbeats still go to the last one: this node may be the only one that has lost
-        // it.
+        // contact with that leader.
         if controller.is_some() && controller != self.controller {
             cx.links.disconnect(&|_, channel| channel == Channel::Heartbeats);
             member.request_heartbeat();
@@ -106,8 +107,9 @@ impl Membership {
         } else if member.epoch.is_some() && member.is_due(image, cluster, timer) {
             let heartbeat = member.heartbeat(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
             let heartbeat = super::clock::with_reading(heartbeat, self.clock.reading(self.system));
-            // A single node's metadata is restored together with its partitions, so it could not use them to detect a
-            // copy.
+            // The log directories' generation counters let the controller detect a directory that was restored from an
+            // old copy. A single node sends none: its metadata log would be restored together with its partitions, and
+            // reveal nothing.
             let flushed = image.has_peers().then(|| member.probe_files.flushed(&cluster.directory_ids));
             let heartbeat = super::clock::with_field(heartbeat, move |body| {
                 tags::append(tags::DIRECTORY_GENERATIONS, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
@@ -127,7 +129,8 @@ impl Membership {
         }
     }
 
-    /// Registers the controller again if the flag has changed, so that all nodes can report it. Returns whether it has.
+    /// Records whether this node's backup password is wrong. If that has changed, the controller registers again, so
+    /// that all nodes can report it. Returns whether it has changed.
     pub(crate) fn report_backup_password(&mut self, is_wrong: bool) -> bool {
         let has_changed = std::mem::replace(&mut self.member.has_wrong_backup_password, is_wrong) != is_wrong;
         if has_changed {
@@ -152,7 +155,8 @@ impl Membership {
             return Ok(None);
         }
         let is_current = self.replica.quorum.has_caught_up() && committed.metadata_version() > 0;
-        // A single node can run without the features that it inherited from Kafka.
+        // Unsupported feature levels are fatal only in a cluster of several nodes. A single node can run without the
+        // features that it inherited from Kafka.
         if is_current && committed.has_peers() {
             check_levels(committed)?;
             if is_first {
@@ -167,7 +171,8 @@ impl Membership {
         }
         let image = Arc::new(committed.under(controller, health.clone()));
 
-        // Auto-join leaves a removed voter out. A replaced disk and a recommissioned node are the exceptions.
+        // Auto-join does not add a voter again that was removed. The exceptions are a node whose disk was replaced, and
+        // a node that is no longer decommissioned.
         let is_decommissioned = |image: &MetadataImage| image.decommissioned_brokers().contains(&cx.settings.node_id);
         let can_auto_join = cluster.auto_join && !is_decommissioned(&image);
         let replaces_disk = is_first && !is_decommissioned(&image) && self.has_replaced_voters_disk(cluster);
@@ -183,7 +188,8 @@ impl Membership {
                      role, or run `ringlog kafka-metadata-quorum remove-controller`"
                 );
             }
-            // Only the registration proves that no other process has this id, whose voter entry this one would replace.
+            // Auto-join replaces any voter entry with this node's id. So it waits for this node's registration, which
+            // proves that no other running process has that id.
             if can_auto_join {
                 self.replica.quorum.join(cx.now.into());
             }
@@ -233,7 +239,7 @@ fn voter_directories_hint(voters: &VoterSet) -> String {
 /// The controller sets some cluster-wide defaults automatically, and those override the brokers' properties files.
 fn warn_of_overridden_settings(image: &MetadataImage) {
     let (layers, none) = (image.layers(), Values::new());
-    // Retention is carried over only when a second broker joins.
+    // The controller copies retention settings to the cluster-wide defaults only when a second broker joins.
     let retention = topic::RETENTION.iter().filter(|_| image.has_peers());
     for key in ["min.insync.replicas"].iter().chain(retention).filter_map(|name| topic::find(name)) {
         let (own, source) = Layers { broker: &none, cluster: &none, ..layers }.topic_value(key, &none);
@@ -253,7 +259,8 @@ fn lists_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
         && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))
 }
 
-/// Whether only the feature level keeps the controller from comparing logs. A migrated cluster keeps Kafka's levels.
+/// Whether only the level of `ringlog.version` keeps the controller from electing a leader for a partition with an
+/// empty ISR by comparing its replicas' logs. A cluster that was migrated from Kafka keeps Kafka's feature levels.
 fn lacks_log_comparison(image: &MetadataImage) -> bool {
     !image.has_elr() && image.brokers().len() > 1 && image.brokers().into_iter().all(|id| image.sends_reports(id))
 }

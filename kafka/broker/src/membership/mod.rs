@@ -1,5 +1,6 @@
 //! A node's cluster membership, which runs on shard 0: its replica in the metadata [`quorum`], its registration and
-//! [`heartbeats`], and the [`probes`] of its disks and neighbours.
+//! [`heartbeats`], and the [`probes`] of its disks and of its connections to other brokers. A *shard* is one of the
+//! broker's event loop threads, and owns a subset of the partitions.
 
 mod balancing;
 mod clock;
@@ -45,7 +46,7 @@ pub(crate) enum MemberCall {
     ControllerRegistration,
     Heartbeat,
     Probe(Peer),
-    /// A chunk of this node's metadata, sent for a quorum recovery.
+    /// A chunk of this node's metadata, uploaded during a forced recovery of the quorum.
     RecoveryChunk,
 }
 
@@ -53,11 +54,13 @@ pub(crate) enum MemberCall {
 pub(crate) enum MemberEvent {
     Respond(Origin, Header, raft::Reply),
     Disk(raft::DiskOp),
-    /// If there is a controller, pass this offset to [`Membership::commit`].
+    /// The metadata log is committed up to this offset. If this node is the active controller, pass the offset to
+    /// [`Membership::commit`].
     Committed(Offset),
-    /// Replace the controller with the result of [`Membership::leader_changed`].
+    /// The quorum's leader or epoch has changed. Replace this node's controller, if any, with the result of
+    /// [`Membership::leader_changed`].
     Leader(LeaderAndEpoch),
-    /// The node has handed over everything that it could, and may stop.
+    /// The controlled shutdown has moved away every leadership that it could, and the node may stop.
     Stopped,
     /// A fatal error, with its reason.
     Failed(String),
@@ -90,7 +93,7 @@ pub(crate) struct Membership {
     is_log_full: bool,
     /// When the next preferred leader election is due.
     rebalance_ms: u64,
-    /// The metadata version that each shard has applied.
+    /// The offset up to which each shard has applied the metadata log.
     applied: Vec<i64>,
     /// The controller to which heartbeats are sent.
     controller: Option<Address>,
@@ -156,7 +159,7 @@ impl Membership {
         self.is_leaving_quorum
     }
 
-    /// The metadata version that all shards have applied.
+    /// The offset up to which all shards have applied the metadata log.
     pub(crate) fn applied(&self) -> i64 {
         self.applied.iter().copied().min().unwrap_or(0)
     }
@@ -195,7 +198,7 @@ impl Membership {
                 self.member.handle_registration_response(response, self.replica.image(), cluster, now.mono_ms)?;
             }
             MemberCall::Duplicate(at) => return Err(self.duplicate_id_message(&at)),
-            // The committed metadata shows whether the registration succeeded.
+            // The response is ignored, because the committed metadata shows whether the registration succeeded.
             MemberCall::ControllerRegistration => {}
             MemberCall::Heartbeat => {
                 self.member.handle_heartbeat_response(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms)

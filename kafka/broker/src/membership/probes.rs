@@ -135,7 +135,8 @@ impl Membership {
     }
 }
 
-/// Long enough for the controller to fence a neighbour that is down.
+/// The timeout of a probe of another broker. It is long enough for the controller to fence that broker first if it is
+/// down.
 pub(super) fn timeout_ms(cluster: &ClusterSettings) -> u64 {
     cluster.session_timeout_ms + 5_500
 }

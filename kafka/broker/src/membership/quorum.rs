@@ -49,8 +49,8 @@ impl Membership {
     /// The `kraft.version` to report. It is known before anything is committed.
     pub(crate) fn kraft_version(&self, cluster: &ClusterSettings) -> i16 {
         let quorum = self.quorum();
-        // If version 0 were reported while the log is fetched again, an empty node would consider itself a static
-        // voter.
+        // While a corrupt metadata log is being fetched again, report the version that it had. Given version 0, a node
+        // with an empty log would consider itself a static voter.
         let (log_end_before_loss, lost_version) = self.lost_log;
         let version = if quorum.log_end() < log_end_before_loss { lost_version } else { quorum.kraft_version() };
         version.max(cluster.voters_are_in_log.into())
@@ -87,10 +87,12 @@ impl Membership {
                 CallError::Version => raft::Failure::UnsupportedVersion,
             });
 
-        // The quorum treats these errors as ordinary failures and retries, but Ringlog gives them a meaning.
-        // The first says that the peer lacks metadata that this node knows to be committed. Unlike ordinary log
-        // divergence, truncation must not resolve that. With a Fetch error, the surviving controller of a forced
-        // recovery may request this node's newer metadata, or report that it comes too late.
+        // Ringlog uses some error codes as signals between its own nodes. The Raft state machine treats them as
+        // ordinary failures and retries, so they are handled here. COMMITTED_METADATA_CONFLICT means that the peer
+        // lacks metadata that this node knows to be committed; unlike with ordinary log divergence, this node must not
+        // truncate its log. In a forced recovery, the surviving controller uses Fetch errors to request an upload of
+        // this node's newer metadata (NEWER_METADATA_WANTED), or to say that it no longer accepts uploads
+        // (NEWER_METADATA_REJECTED).
         if response.as_ref().is_ok_and(|it| it.error() == COMMITTED_METADATA_CONFLICT) {
             self.on_committed_metadata_conflict(now);
         } else if let Ok(fetched @ raft::Response::Fetch(_)) = &response
@@ -101,8 +103,8 @@ impl Membership {
         self.replica.quorum.handle_response(now.into(), id, response);
     }
 
-    /// Whether the log accepts the changes that lead to `next`. A single node reserves the last of its disk for
-    /// deletions.
+    /// Whether the metadata log can store the changes that lead to the image `next`. When its disk is full, a single
+    /// node rejects changes that add partitions, and keeps the remaining space for deletions.
     pub(crate) fn can_store(&self, next: &MetadataImage) -> bool {
         let grows = || next.partition_count() > self.replica.image().partition_count();
         self.log_failure.is_none() && !(self.is_log_full && !next.has_peers() && grows())
@@ -112,7 +114,7 @@ impl Membership {
         self.log_failure.as_deref()
     }
 
-    /// Fails the uncommitted changes, and all later ones.
+    /// Marks the metadata log as unwritable, which fails the uncommitted changes and all later ones.
     pub(crate) fn fail_log(&mut self, controller: &mut Controller, reason: String) {
         self.log_failure = Some(reason);
         if let Some((ticket, _)) = self.uncommitted.take() {
@@ -165,7 +167,7 @@ impl Membership {
     }
 
     /// Stages the controller's periodic work: fencing, preferred leader elections, and elections for partitions with an
-    /// empty ISR, which compare the replicas' logs. Returns whether it was due.
+    /// empty ISR, which compare the replicas' logs. Returns whether that work was due.
     pub(crate) fn run_controller_tasks(
         &mut self,
         now: Now,
@@ -190,7 +192,8 @@ impl Membership {
             tracing::warn!("fencing broker {id}: its heartbeats have stopped");
         }
         plan.fence_together(&expired);
-        // Store the generations of log directories, which later reveal a directory that was restored from an old copy.
+        // Store the generation counters that the expired brokers last reported for their log directories. A lower
+        // counter at a later registration reveals a directory that was restored from an old copy.
         expired.iter().for_each(|id| controller.generations.store(&mut plan, *id));
         controller.generations.review(&mut plan, timer.now_ms);
         plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
@@ -221,7 +224,8 @@ impl Membership {
         controller.follow(self.replica.image());
     }
 
-    /// Executes the quorum's effects until one needs the shard, and returns that one.
+    /// Executes the quorum's effects until it reaches one that the caller must handle, such as a commit or a leader
+    /// change, and returns that one as an event.
     pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) -> Option<MemberEvent> {
         loop {
             let effect = match self.replica.poll(cx.now) {
@@ -252,7 +256,8 @@ impl Membership {
                     };
                     let to = self.replica.route(&to, &cluster.controller_listener_name);
                     if key == ApiKey::Fetch {
-                        // In a forced recovery, the response may request an upload of this node's metadata.
+                        // Remember the peer: in a forced recovery, its Fetch response may request an upload of this
+                        // node's metadata.
                         self.recovery_upload.fetched_from = Some(to.clone());
                     }
                     let deadline_ms = cx.now.mono_ms
@@ -281,8 +286,9 @@ impl Membership {
                      other with an empty directory: it joins",
                     cx.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
-                // The leader has this node's id. A broker registers with it anyway: the controller learns of the
-                // duplicate from that registration, and rejects it from then on.
+                // The leader has this node's id. If this node is a broker, it sends BrokerRegistration to that leader
+                // anyway. The controller learns of the duplicate id from the request, and rejects this process from
+                // then on.
                 raft::Effect::Alarm(DuplicateNodeId(at)) if cluster.is_broker => {
                     let call = self.member.registration(self.replica.image(), cluster, self.replica.quorum.voters());
                     let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
@@ -326,7 +332,8 @@ impl Membership {
             return None;
         }
 
-        // This node is announced as the leader only after it has applied the whole log, so the image is complete.
+        // The quorum reports this node as the leader only after the node has applied the whole log, so the image is
+        // complete.
         let image = Arc::new(self.replica.image().clone());
         let mut controller =
             Controller::new(Arc::clone(&image), 1, cx.settings.incarnation ^ u64::from(epoch.unsigned_abs()));
@@ -341,7 +348,7 @@ impl Membership {
         controller.sessions.extend_for_controller_discovery(&image, self.replica.quorum.timeout_extension_ms());
         let mut plan = controller.plan();
 
-        // The previous controller failed in the middle of a metadata transaction.
+        // The previous controller failed in the middle of a metadata transaction (KIP-868), so abort that transaction.
         if self.replica.is_in_transaction() {
             plan.abort_transaction();
         }

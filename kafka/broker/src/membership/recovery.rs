@@ -1,8 +1,9 @@
 //! The controller's side of an unfinished [recovery](crate::metadata::recovery). The other nodes' side is in
 //! `recovery_upload`.
 //!
-//! The survivor does not become a candidate until it has [the newest log](crate::cluster::newest_log). A node with a
-//! newer log that appears later is rejected, because the quorum's ordinary response would make it truncate that log.
+//! The survivor, which is the controller that the operator ran `ringlog cluster recover` on, does not become a
+//! candidate until it has [the newest log](crate::cluster::newest_log). A node with a newer log that appears later is
+//! rejected, because the quorum's ordinary response would make it truncate that log.
 
 use super::Membership;
 use super::recovery_upload::{NEWER_METADATA_REJECTED, NEWER_METADATA_WANTED};
@@ -64,7 +65,8 @@ impl Membership {
         }
     }
 
-    /// Serves the requests that a recovery keeps from the quorum, and returns the error code of their response.
+    /// During a forced recovery, handles the requests that must not reach the Raft state machine: uploads of newer
+    /// metadata, and fetches that could make their sender truncate a newer log. Returns the error code of the response.
     pub(crate) fn serve_recovery_request(
         &mut self,
         now: Now,

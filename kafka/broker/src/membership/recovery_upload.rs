@@ -13,9 +13,9 @@ use protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse};
 use raft::{Address, OffsetAndEpoch};
 
 /// A Fetch response with this error requests the node's metadata. Kafka and earlier Ringlog releases merely retry the
-/// fetch, after this code and the next.
+/// fetch, both after this code and after `NEWER_METADATA_REJECTED`.
 pub(super) const NEWER_METADATA_WANTED: ErrorCode = ErrorCode::OffsetNotAvailable;
-/// A Fetch response with this error means that it is too late to send newer metadata.
+/// A Fetch response with this error means that the surviving controller no longer accepts uploads of newer metadata.
 pub(super) const NEWER_METADATA_REJECTED: ErrorCode = ErrorCode::OffsetOutOfRange;
 
 const CHUNK_BYTES_MAX: usize = 1 << 20;

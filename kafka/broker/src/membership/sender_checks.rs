@@ -37,7 +37,8 @@ pub(super) const COMMITTED_METADATA_CONFLICT: ErrorCode = ErrorCode::Inconsisten
 /// one second.
 const NEW_CLUSTER_MS: u64 = 10_000;
 const WARN_INTERVAL_MS: u64 = 60_000;
-/// A conflict is reported for this long after the last rejection. The node retries far more often.
+/// A metadata conflict is reported for this long after a controller last rejected this node. The node retries far more
+/// often than that, so a lasting conflict is reported without gaps.
 const CONFLICT_MS: u64 = 15_000;
 /// The maximum number of duplicates that wait for the controller's periodic tasks.
 const DETECTED_DUPLICATES_MAX: usize = 64;
@@ -57,7 +58,7 @@ pub(super) struct SenderChecks {
     pub(super) stored_committed: OffsetAndEpoch,
     /// The node that knows of the newest committed records that this one lacks.
     pub(super) most_advanced_node: Option<i32>,
-    /// This process has been rejected as a duplicate.
+    /// This process has been rejected because another running process has the same `node.id`.
     pub(super) is_rejected: bool,
     /// The process that fetches under each node id, to detect duplicates. Used only while this node is the leader.
     pub(super) fetchers_by_node_id: FetchersByNodeId,
@@ -95,7 +96,8 @@ impl Membership {
         }
     }
 
-    /// Checks a sender according to the module's table. A duplicate's Fetch is rewritten as a consumer's.
+    /// Checks a sender according to the module's table. The Fetch of a process with a duplicate node id loses its
+    /// replica id, so that it is served but does not count towards the high watermark.
     pub(crate) fn check_sender(
         &mut self,
         now: Now,
@@ -158,8 +160,9 @@ impl Membership {
         }
     }
 
-    /// Whether this node has bootstrapped a second cluster. Nothing on a first node's empty disk shows that it once had
-    /// peers, but those peers keep sending it requests.
+    /// Whether this node has bootstrapped a new cluster by mistake. If a cluster's first node restarts with an empty
+    /// disk, nothing on that disk shows that it once had peers. Only the requests that those peers keep sending reveal
+    /// it.
     fn is_second_cluster(&self, now: Now, body: &raft::Request<'_>, sender: &SenderInfo) -> bool {
         let image = self.replica.image();
         let local_id = image.settings().node_id;
@@ -258,8 +261,8 @@ impl Membership {
         }
     }
 
-    /// Records the duplicates that have fetched. The active controller is never one: if it was rejected, the operator
-    /// has since recovered the quorum on it.
+    /// Writes the detected processes with a duplicate node id to the metadata. The active controller never counts as a
+    /// duplicate: if it was once rejected, the operator has since forced a recovery of the quorum on it.
     pub(super) fn record_duplicates(&mut self, plan: &mut Plan, attempts: &mut Attempts, now_ms: u64) {
         for (duplicate, earlier) in std::mem::take(&mut self.sender_checks.detected_duplicates).into_values() {
             attempts.reject(plan, duplicate, &earlier, now_ms);
@@ -282,7 +285,8 @@ impl Membership {
             );
         }
 
-        // A duplicate registers before it is detected, so this process must replace that registration.
+        // A duplicate controller registers before it is detected, and so overwrites the registration of the legitimate
+        // process, which must then register again.
         let registered = image.members().controllers.get(&id).map(|it| it.incarnation_id);
         if !is_rejected && refused.iter().any(|it| Some(it.incarnation_id) == registered) {
             self.register_ms.get_or_insert(0);
@@ -298,7 +302,7 @@ fn sender_id(request: &raft::Request<'_>) -> Option<i32> {
         raft::Request::Vote(it) => it.topics.first()?.partitions.first()?.replica_id,
         raft::Request::BeginQuorumEpoch(it) => it.topics.first()?.partitions.first()?.leader_id,
         raft::Request::EndQuorumEpoch(it) => it.topics.first()?.partitions.first()?.leader_id,
-        // A node sends these requests only about its own entry.
+        // A node sends these requests only about its own voter entry, so `voter_id` identifies the sender.
         raft::Request::AddRaftVoter(it) => it.voter_id,
         raft::Request::RemoveRaftVoter(it) => it.voter_id,
         raft::Request::UpdateRaftVoter(it) => it.voter_id,

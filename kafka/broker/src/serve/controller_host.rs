@@ -235,7 +235,7 @@ impl<S: Storage> Broker<S> {
         if self.await_backup(request, planner) { Ok(()) } else { self.stage_change(request, planner) }
     }
 
-    /// Returns whether the request has to wait for the restore point before a deletion.
+    /// Returns whether this request, a deletion, must wait until the backup has written a restore point.
     fn await_backup(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) -> bool {
         let ControllerHost { controller: Some(controller), topic_deletions, .. } = &mut self.controller_host else {
             return false;
@@ -372,7 +372,7 @@ impl<S: Storage> Broker<S> {
         if let Err(error) = self.stage_change(request, planner) {
             self.close_connection(request.origin, &error);
         }
-        // Until the next point, a restore would take the topic for one that still exists.
+        // Until the backup's next restore point, a restore would treat the deleted topic as one that still exists.
         let is_deletion = request.header.key == ApiKey::DeleteTopics && topic_deletions::is_backed_up(&self.image);
         if let Some(controller) = self.controller_host.controller().filter(|_| is_deletion) {
             topic_deletions::request_point(controller);
@@ -387,7 +387,8 @@ impl<S: Storage> Broker<S> {
         {
             match output {
                 ControllerOutput::Append { ticket, batch } => self.append_to_quorum(ticket, &batch),
-                // The shards get their images from the quorum's commits, as on every other node.
+                // There is nothing to send: the shards get their images from the quorum's commits, as on every other
+                // node. So only acknowledge the image, by its metadata log offset.
                 ControllerOutput::Publish(image) => controller.applied(CONTROLLER, image.version()),
                 ControllerOutput::Done { ticket, result } => {
                     self.controller_host.uncommitted.handle_done(ticket, result);

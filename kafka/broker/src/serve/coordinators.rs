@@ -75,7 +75,8 @@ impl<S: Storage> Broker<S> {
     pub(super) fn drain_coordinator(&mut self, kind: CoordinatorType) {
         match kind {
             CoordinatorType::Groups => self.drain_groups(),
-            // `drive_transactions` does it after the shard has handled the current event, so that writes are batched.
+            // `drive_transactions` appends the transaction coordinator's records after the shard has handled the
+            // current event, so that writes are batched.
             CoordinatorType::Transactions => {}
             CoordinatorType::ShareState => self.drain_share_coordinator(),
         }

@@ -93,8 +93,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Has the coordinator respond now to a connection's delayed heartbeat, if it has one. The message cannot overtake
-    /// the heartbeat.
+    /// Has the coordinator respond now to a connection's held heartbeat, if it has one. The message to the
+    /// coordinator's shard cannot overtake the heartbeat itself.
     pub(crate) fn end_heartbeat_hold(&mut self, conn: ConnId, reason: HoldEndReason) {
         if let Some(open) =
             self.connections.by_id.get_mut(&conn).and_then(|connection| connection.open_heartbeat.take())

@@ -152,9 +152,9 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Passes verifications to the coordinator, and performs its outputs. Returns whether there were any. It runs in
-    /// `finish_input`, after the shard has handled an event such as a request, a message or a tick, so that one record
-    /// covers all partitions of a request. One turn of the event loop may handle many events.
+    /// Passes verifications to the coordinator, and performs its outputs. Returns whether there was any work. It runs
+    /// in `finish_input`, after the shard has handled an event such as a request, a message or a tick, so that one
+    /// record covers all partitions of a request. One turn of the event loop may handle many events.
     pub(super) fn drive_transactions(&mut self) -> bool {
         (!self.coordinators.transactions.verifications.is_empty()
             || self.coordinators.transactions.coordinator.may_have_output())
@@ -188,7 +188,7 @@ impl<S: Storage> Broker<S> {
         has_acted
     }
 
-    /// Sends the markers for this broker, and adds the others to `remote`, by leader.
+    /// Sends the markers for the partitions that this broker leads, and adds the others to `remote`, by leader.
     fn send_markers(&mut self, markers: &Markers, remote: &mut BTreeMap<i32, Vec<MarkersWithEpoch>>) {
         let state_partition = self.image.partition_key(TRANSACTIONS_TOPIC, markers.state_partition);
         // A coordinator that has resigned must not send markers with its successor's epoch.
@@ -203,7 +203,8 @@ impl<S: Storage> Broker<S> {
             epoch: markers.epoch,
             marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
             bumps_epoch: markers.version >= TRANSACTION_VERSION_2,
-            // Only a cluster with other brokers can have a newer coordinator, so only there is the epoch checked.
+            // `may_be_stale` makes the partition check the marker's coordinator epoch. Only a cluster with other
+            // brokers can have a newer coordinator, so a single node skips the check.
             may_be_stale: self.image.has_peers(),
         };
 

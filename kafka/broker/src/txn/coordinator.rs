@@ -39,15 +39,15 @@ pub(crate) enum TxnOutput {
 #[derive(Clone, Debug)]
 pub(crate) struct Markers {
     pub(crate) id: TxnId,
-    /// A sequence number that distinguishes these markers from those of the id's other transactions, and of earlier
-    /// coordinator epochs.
+    /// A sequence number for this transaction's set of markers, called a round. It tells their results from late
+    /// results for the id's earlier transactions, or from earlier coordinator epochs.
     pub(crate) round: u64,
     /// The id's partition of `__transaction_state`. Its leader epoch is the coordinator epoch.
     pub(crate) state_partition: i32,
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     pub(crate) is_commit: bool,
-    /// The wall-clock time of the prepare record. It becomes a commit marker's timestamp.
+    /// The wall-clock time of the PrepareCommit or PrepareAbort record. It becomes a commit marker's timestamp.
     pub(crate) decided_ms: i64,
     /// The transaction's protocol version: see [`version`](super::state::Transaction::version).
     pub(crate) version: i16,
@@ -76,11 +76,13 @@ pub(crate) struct TxnCoordinator {
     pub(crate) memory: Pool,
     /// Counts the partitions' part of `memory`.
     pub(super) partition_memory: Pool,
-    /// The waiting requests of each id, in order of arrival.
+    /// The requests of each id that wait for its previous transaction to complete, or for a block of producer ids, in
+    /// order of arrival.
     pub(super) held: BTreeMap<TxnId, VecDeque<PendingTxnRequest>>,
     /// The deadline of each held request, in monotonic milliseconds.
     pub(super) hold_timers: BTreeSet<(u64, TxnId)>,
-    /// When each id's failed markers or completion are retried, in monotonic milliseconds.
+    /// When each id's failed markers, or its failed CompleteCommit or CompleteAbort record, are retried, in monotonic
+    /// milliseconds.
     pub(super) retry_timers: BTreeSet<(u64, TxnId)>,
     /// The next scan for timed-out transactions, in monotonic milliseconds.
     pub(super) next_abort_scan_ms: u64,
@@ -92,14 +94,15 @@ pub(crate) struct TxnCoordinator {
     pub(super) is_requesting_ids: bool,
     /// Ids with a record that [`TxnCoordinator::poll`] has yet to submit.
     pub(super) unsubmitted: VecDeque<TxnId>,
-    /// Ids with a deferred record, and when it is due, in monotonic milliseconds.
+    /// Ids whose CompleteCommit or CompleteAbort record is deferred, and when that record is due, in monotonic
+    /// milliseconds.
     pub(super) deferred: VecDeque<(u64, TxnId)>,
     /// The id of each append in flight, by token.
     pub(super) appends: FxHashMap<u64, TxnId>,
     /// The deadline of each append in flight, by token, in monotonic milliseconds. An append that has timed out has
     /// none.
     pub(super) append_deadlines: BTreeMap<u64, u64>,
-    /// The last token given to an append or to a round of markers.
+    /// The last sequence number that was given to an append (its token) or to a transaction's markers (their round).
     pub(super) last_token: u64,
     pub(super) outputs: VecDeque<TxnOutput>,
 }

@@ -1,7 +1,7 @@
 //! The state transition that each request causes: Kafka's checks in Kafka's order, as functions without I/O.
 //!
-//! None is called while a transaction is prepared. Kafka returns CONCURRENT_TRANSACTIONS then, but here the request
-//! waits.
+//! None of these functions is called in the states PrepareCommit and PrepareAbort. Kafka returns
+//! CONCURRENT_TRANSACTIONS in those states, but here the request waits for the transaction to complete.
 
 use super::operation::{TxnOutcome, TxnRequest, TxnResult};
 use super::settings::TxnSettings;
@@ -28,7 +28,7 @@ pub(super) enum Decision {
     Write(Transaction, TxnOutcome),
     /// Write this `PrepareAbort` state, and evaluate the request again once the abort is complete.
     AbortFirst(Transaction),
-    /// Evaluate the request again once there are producer ids.
+    /// Evaluate the request again once this shard has obtained a new block of producer ids.
     NeedsProducerId,
 }
 
@@ -82,8 +82,8 @@ fn init(
     if let Some(ongoing) = txn.filter(|txn| txn.state == State::Ongoing) {
         return Ok(fence(ongoing, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
     }
-    // A request without a producer id and epoch comes from a new instance. The previous epoch is then not remembered,
-    // so that the old instance cannot get the new one by retrying.
+    // A request without a producer id and epoch comes from a new producer instance. The previous epoch is then not
+    // remembered, so that the old instance cannot obtain the new epoch by retrying InitProducerId.
     let previous = txn.and(current);
 
     // Bump the epoch. A new id, or one whose epochs are exhausted, gets a new producer id.
@@ -151,22 +151,23 @@ fn end(
         return match txn.state {
             state if state == completed && txn.epoch <= context.settings.epoch_max => Ok(confirm_retry),
             State::CompleteCommit => Err(ErrorCode::InvalidTxnState),
-            // This includes a commit that arrives after the timeout has aborted the transaction. INVALID_TXN_STATE
-            // would be fatal to the application (KAFKA-20785).
+            // This includes a commit that arrives after the transaction has timed out and been aborted. It gets
+            // PRODUCER_FENCED, because INVALID_TXN_STATE would be fatal to the application (KAFKA-20785).
             _ => Err(ErrorCode::ProducerFenced),
         };
     }
     txn.check_producer(producer)?;
     match txn.state {
-        // The other region aborts the open transactions in a failover, so a read-only region must not commit one.
+        // With replication between regions, this cluster becomes read-only in a failover. The region that takes over
+        // aborts all open transactions, so this one must not commit any.
         State::Ongoing if is_commit && context.settings.is_read_only => {
             return Ok(fence(txn, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
         }
         State::Ongoing => {}
-        // An abort is valid without an ongoing transaction: the producer's requests may still be in flight, and the
-        // epoch bump fences them.
+        // With transaction version 2, an abort is valid without an ongoing transaction: the producer's requests may
+        // still be in flight, and the epoch bump fences them.
         _ if bumps_epoch && !is_commit => {}
-        // A retry in the original protocol, which keeps the epoch.
+        // A retried EndTxn before transaction version 2, where ending a transaction does not bump the epoch.
         state if state == completed && !bumps_epoch => return Ok(confirm_retry),
         _ => return Err(ErrorCode::InvalidTxnState),
     }
@@ -199,8 +200,8 @@ fn prepare(
     assert!(!txn.state.is_prepared(), "the outcome of a transaction is decided once");
     assert!(!is_commit || txn.state == State::Ongoing, "only an open transaction commits, not {:?}", txn.state);
 
-    // The markers use the old producer id's last epoch. The next producer id takes effect once the transaction is
-    // complete.
+    // If the producer id has run out of epochs, the markers still use it, with its last epoch. The next producer id
+    // takes effect once the transaction is complete.
     let is_exhausted = version >= TRANSACTION_VERSION_2 && txn.epoch >= context.settings.epoch_max;
     if is_exhausted {
         marks::reached!("coordinator: a producer ran out of epochs");
@@ -227,7 +228,8 @@ fn prepare(
 impl Transaction {
     fn check_producer(&self, (producer_id, epoch): (i64, i16)) -> Result<(), ErrorCode> {
         if producer_id != self.producer_id {
-            // The previous producer id has exhausted its epochs.
+            // A request with the previous producer id, which was replaced when it ran out of epochs, comes from a
+            // fenced producer.
             let is_previous = producer_id == self.previous_producer_id && producer_id != NO_PRODUCER;
             return Err(if is_previous { ErrorCode::ProducerFenced } else { ErrorCode::InvalidProducerIdMapping });
         }

@@ -33,7 +33,8 @@ pub(super) struct Entry {
     pub(super) writes: VecDeque<Write>,
     /// When the ongoing transaction times out, in monotonic milliseconds.
     pub(super) abort_ms: u64,
-    /// Set while the durable state is `PrepareCommit` or `PrepareAbort`.
+    /// The progress of the transaction's markers. It is set while the durable state is `PrepareCommit` or
+    /// `PrepareAbort`.
     pub(super) pending_markers: Option<Box<PendingMarkers>>,
     _id_charge: Charge,
     charge: Charge,

@@ -86,7 +86,8 @@ impl TxnCoordinator {
             self.outputs.push_back(TxnOutput::OperationResult(reply_to, Err(ErrorCode::NotCoordinator)));
         }
 
-        // A request that waits for producer ids may have no entry, so held requests are found by their ids.
+        // A request that waits for producer ids may have no entry in `entries`, so search `held` itself for this
+        // partition's transactional ids.
         let orphans: Vec<TxnId> = self.held.keys().filter(|id| self.partition_for(id).is_err()).cloned().collect();
         orphans.iter().for_each(|id| self.fail_held_requests(id, ErrorCode::NotCoordinator));
     }

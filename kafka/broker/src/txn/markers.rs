@@ -31,7 +31,7 @@ impl TxnCoordinator {
         let Some(entry) = self.entries.get_mut(id) else { return };
         let Some(prepared) = entry.replicated.as_ref().filter(|it| it.state.is_prepared()) else { return };
 
-        // A new round makes the results of earlier markers stale.
+        // Give these markers a new sequence number (`round`), so that late results of earlier markers are ignored.
         self.last_token += 1;
         let unsent: Vec<_> = prepared.partitions.iter().filter(|_| should_send).cloned().collect();
         let unacknowledged = unsent.iter().cloned().collect_set();
@@ -48,13 +48,15 @@ impl TxnCoordinator {
 
     /// Sends the markers that are not in flight, or completes the transaction if all are committed.
     pub(super) fn send_markers_or_complete(&mut self, id: &TxnId) {
-        // A record that follows the prepare record means that the transaction has already been completed in memory.
+        // If another record is being written after PrepareCommit or PrepareAbort, the transaction has already been
+        // completed in memory.
         let Some(entry) = self.entries.get_mut(id).filter(|entry| !entry.is_writing()) else { return };
         let (Some(prepared), Some(progress)) = (&entry.replicated, &mut entry.pending_markers) else { return };
         assert!(prepared.state.is_prepared(), "markers are sent only for a durable decision, not {:?}", prepared.state);
         if progress.unacknowledged.is_empty() {
-            // No response waits for this record: if it is lost, the next coordinator only sends the markers again. So
-            // it is deferred, and the held requests proceed at once.
+            // No response waits for the CompleteCommit or CompleteAbort record: if it is lost, the next coordinator
+            // only sends the markers again. So its write is deferred, and the requests that wait for this transaction
+            // proceed at once.
             let complete = prepared.completed(self.now.wall_ms);
             self.write_deferred(id, Some(complete));
             return self.retry_held_requests(id);
@@ -91,8 +93,9 @@ impl TxnCoordinator {
             return;
         };
 
-        // A partition that has a later producer epoch already has this marker. Any other error is retried without
-        // limit, because the outcome is decided.
+        // INVALID_PRODUCER_EPOCH counts as success: a partition that has seen a later producer epoch has already ended
+        // this transaction. Any other error is retried without limit, because the commit or abort can no longer be
+        // undone.
         if matches!(result, Ok(()) | Err(ErrorCode::InvalidProducerEpoch))
             || marks::injected_bug!("coordinator: send each marker once")
         {

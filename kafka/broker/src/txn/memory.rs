@@ -9,9 +9,9 @@ use protocol::ErrorCode;
 impl TxnCoordinator {
     /// Refuses a request for an unknown id that does not fit.
     ///
-    /// Ids last for days, so a producer fails at once if they have used up the memory. InitProducerId has no error
-    /// message, and librdkafka retries every code that is not about authorization, fencing or the timeout
-    /// (`rd_kafka_idemp_check_error`).
+    /// Memory is freed only when transactional ids expire, which takes days, so the producer must fail rather than
+    /// retry. That limits the choice of error code: InitProducerId has no error message, and librdkafka retries every
+    /// code that is not about authorization, fencing or the timeout (`rd_kafka_idemp_check_error`).
     pub(super) fn admit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
         let bytes = ID_BYTES + id.len() + self.memory.max() / PARTITION_MEMORY_DIVISOR;
         // An oversized id must also fit the separate memory budget for such names.
@@ -30,7 +30,8 @@ impl TxnCoordinator {
         })
     }
 
-    /// Loaded ids may exceed the limit for days, so a share of it is always available to partitions.
+    /// Whether there is memory to add `count` partitions to a transaction. The ids that were loaded from the log may
+    /// exceed the memory limit until they expire, so a fraction of the limit is always available for partitions.
     pub(super) fn has_room_for_partitions(&self, count: usize) -> bool {
         let bytes = count * PARTITION_BYTES;
         self.memory.has_room(bytes)

@@ -18,7 +18,9 @@
 //! returns through `handle_partition_response` (`serve/pending_requests.rs`). The coordinator learns that a record is
 //! durable through `deliver_append_results` (`serve/partitions.rs`).
 //!
-//! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
+//! The `marks` macros are hooks for the simulator. `marks::reached!` is a coverage marker, and has no effect on
+//! behaviour. `marks::injected_bug!` is false in a normal build: the simulator enables it, to check that its tests find
+//! the bug that the string describes.
 
 pub(crate) mod coordinator;
 mod decide;

@@ -44,7 +44,8 @@ pub(crate) struct Filter {
     /// Matches transactions that began more than this many milliseconds ago.
     pub(crate) duration_ms: Option<i64>,
     pub(crate) pattern: Option<Pattern>,
-    /// A shard with older metadata than this fails the operation, because it may not know all its partitions yet.
+    /// A shard that has not applied the metadata log up to this offset fails the operation, because it may not know all
+    /// its partitions of `__transaction_state` yet.
     pub(crate) metadata_version: i64,
 }
 

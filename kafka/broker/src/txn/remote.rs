@@ -1,5 +1,6 @@
 //! Inter-broker requests: AddPartitionsToTxn from a partition's leader to the coordinator, and WriteTxnMarkers from the
-//! coordinator to the leaders. They use separate connections, because a verification may wait for markers.
+//! coordinator to the leaders. They use separate connections, because an AddPartitionsToTxn may wait for the previous
+//! transaction's markers, which must not queue behind it.
 
 use super::coordinator::TxnCoordinator;
 use super::service::{MarkersWithEpoch, Verifications};
@@ -90,7 +91,8 @@ pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<MarkersW
     });
     let request = WriteTxnMarkersRequest { markers: markers.collect() };
 
-    // Ringlog extends the request with the time of each decision, which becomes a commit marker's timestamp.
+    // Ringlog extends the request with the time of each transaction's PrepareCommit or PrepareAbort record, which
+    // becomes a commit marker's timestamp.
     let times: Vec<i64> = sent.iter().map(|(markers, _)| markers.decided_ms).collect();
     let call = Call {
         key: WriteTxnMarkersRequest::KEY,

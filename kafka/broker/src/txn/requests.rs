@@ -73,7 +73,8 @@ impl TxnCoordinator {
             return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, Err(code)));
         }
 
-        // Fail fast while the id's oldest append has timed out: any response would have to wait behind it.
+        // Fail at once if an earlier append for this id has timed out and is still in flight, because this response
+        // would have to wait for that append.
         let entry = self.entries.get(id);
         let oldest = entry.and_then(|entry| entry.writes.front()?.token);
         if oldest.is_some_and(|token| !self.append_deadlines.contains_key(&token)) {
@@ -89,7 +90,7 @@ impl TxnCoordinator {
             return self.hold(id, pending);
         }
 
-        // Deciding changes no state, except that it may take a producer id.
+        // `decide` changes no state, except that it may allocate a producer id.
         let context = &mut DecisionContext {
             settings: &self.settings,
             producer_ids: &mut self.producer_ids,
@@ -97,10 +98,12 @@ impl TxnCoordinator {
         };
         let response = match decide(txn, &pending.request, context) {
             Decision::Respond(response) => {
-                // An error is fatal to a producer, and a confirmed commit is final, so neither may come from a zombie
-                // coordinator. Rewriting the record proves leadership, because a zombie cannot commit it. Two responses
-                // are exempt: that a partition is in the ongoing transaction, which is too frequent, and an invalid
-                // timeout, which does not depend on the state.
+                // This response needs no state change, but a deposed (zombie) coordinator could compute it from stale
+                // state. An error is fatal to a producer, and a successful EndTxn is final. So the unchanged state is
+                // written again, and the response waits for that record, which a deposed coordinator cannot commit. Two
+                // responses skip this leadership check: a successful AddPartitionsToTxn, because it is too frequent,
+                // and INVALID_TRANSACTION_TIMEOUT, because it does not depend on the state. The injected bug responds
+                // from cached state without the check.
                 let skips_leadership_check = matches!(response, Ok(TxnOutcome::Added))
                     || matches!(&response, Ok(TxnOutcome::Verified { missing }) if missing.is_empty())
                     || response == Err(ErrorCode::InvalidTransactionTimeout);
@@ -138,8 +141,8 @@ impl TxnCoordinator {
             }
         };
 
-        // The response depends on the newest state, so it waits until that is durable. For EndTxn, this is the prepare
-        // record.
+        // The response depends on the newest state, so it waits until that is durable. For EndTxn, that state is
+        // PrepareCommit or PrepareAbort.
         match self.entries.get_mut(id).and_then(|entry| entry.writes.back_mut()) {
             Some(write) if !marks::injected_bug!("coordinator: respond before the record is durable") => {
                 // A record that a response waits for is no longer deferred.

@@ -1,9 +1,10 @@
 //! The transaction coordinator as its shard sees it: checks against the metadata, the routing of markers, and the [`Coordinator`]
 //! interface.
 //!
-//! After taking a partition over from a running Kafka broker, the coordinator makes producers wait 1 s. Otherwise a
-//! Kafka broker with stale metadata would fail their commits with `INVALID_TXN_STATE`. Between two Kafka brokers that
-//! can still happen, as in any restart; nothing is committed then.
+//! After taking a partition of `__transaction_state` over from a running Kafka broker, the coordinator makes producers
+//! wait 1 s. Otherwise that broker, whose metadata may be stale, could still act as the coordinator and fail their
+//! EndTxn with `INVALID_TXN_STATE`. When the coordinator moves from one Kafka broker to another, EndTxn can still fail
+//! with that error, as in any Kafka cluster, and that transaction does not commit.
 
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::TAKEOVER_GRACE_MS;
@@ -59,7 +60,8 @@ impl Transactions {
         }
     }
 
-    /// Passes a request on to the coordinator. Fails at once if this shard's metadata is too old for it.
+    /// Passes a request on to the coordinator. Fails at once if this shard's metadata image is too old for the request.
+    /// `image.version()` is the offset up to which the image reflects the metadata log.
     pub(crate) fn submit(
         &mut self,
         now: Now,
@@ -126,8 +128,8 @@ impl Transactions {
         by_leader
     }
 
-    /// Tracks markers that are sent to this broker's partitions. Each result's slot is an index into
-    /// `markers.partitions`.
+    /// Tracks markers that are sent to this broker's partitions. Each result identifies its partition by a `slot`,
+    /// which is an index into `markers.partitions`.
     pub(crate) fn await_markers(&mut self, request_id: u64, markers: Markers) {
         let outstanding = markers.partitions.len();
         assert!(outstanding > 0, "an empty round would never complete");

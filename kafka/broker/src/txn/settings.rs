@@ -19,7 +19,8 @@ pub(crate) struct TxnSettings {
     pub(crate) may_be_zombie: bool,
     /// The level of `transaction.version`.
     pub(crate) feature_level: i16,
-    /// This region is read-only. The other region aborts the ongoing transactions, so none may be committed here.
+    /// With replication between regions, this cluster is read-only. The region that takes over aborts the ongoing
+    /// transactions, so none may be committed here.
     pub(crate) is_read_only: bool,
     /// Transactional ids do not expire for now.
     pub(crate) is_expiry_suspended: bool,

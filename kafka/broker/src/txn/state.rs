@@ -50,8 +50,8 @@ impl State {
 pub(crate) struct Transaction {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
-    /// The producer id whose epochs were exhausted. It identifies the retries of a producer that has not received the
-    /// new one.
+    /// The previous producer id, which ran out of epochs. A producer that has missed the response with its new producer
+    /// id still sends this one when it retries.
     pub(crate) previous_producer_id: i64,
     /// The producer id that replaces `producer_id` once this transaction is complete, or [`NO_PRODUCER`].
     pub(crate) next_producer_id: i64,
@@ -96,7 +96,7 @@ impl Transaction {
 
 /// Asserts that the coordinator may replace an id's newest state `old` by `new`. `None` is an unknown id.
 ///
-/// `old` may come from the log, so nothing is assumed of it: only the step is checked.
+/// `old` may come from the log, so nothing is assumed of it: only the transition from `old` to `new` is checked.
 pub(super) fn assert_transition(old: Option<&Transaction>, new: Option<&Transaction>) {
     use State::*;
     let (from, to) = (old.map(|it| it.state), new.map(|it| it.state));

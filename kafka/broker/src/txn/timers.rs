@@ -27,12 +27,14 @@ impl TxnCoordinator {
         self.now = now;
         self.expire_appends();
 
-        // Submit the completion records that no later transaction has replaced.
+        // Submit the deferred CompleteCommit and CompleteAbort records that are due, unless the first record of a later
+        // transaction has replaced them.
         while let Some((_, id)) = self.deferred.pop_front_if(|(ms, _)| *ms <= now.mono_ms) {
             self.unsubmitted.push_back(id);
         }
 
-        // Fail held requests with a retriable error. A request without an entry has been waiting for producer ids.
+        // Fail held requests with a retriable error. A request for an unknown transactional id has been waiting for a
+        // block of producer ids.
         while let Some(id) = pop_due(&mut self.hold_timers, now) {
             if let Some(held) = self.held.get_mut(&id) {
                 while let Some(pending) = held.pop_front_if(|pending| pending.until_ms <= now.mono_ms) {
@@ -47,7 +49,8 @@ impl TxnCoordinator {
             }
         }
 
-        // A retry timer may outlive its round, so the round's own deadline decides.
+        // A retry timer may be left over from an earlier transaction's markers, so the deadline of the current markers
+        // decides whether to retry.
         while let Some(id) = pop_due(&mut self.retry_timers, now) {
             let progress = self.entries.get_mut(&id).and_then(|entry| entry.pending_markers.as_mut());
             if progress.is_some_and(|progress| progress.retry_ms.take_if(|ms| *ms <= now.mono_ms).is_some()) {

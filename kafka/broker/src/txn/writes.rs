@@ -125,8 +125,8 @@ impl TxnCoordinator {
             }
         }
 
-        // A durable prepare record starts the markers. A failed completion is retried, since no client will request it
-        // again.
+        // Once PrepareCommit or PrepareAbort is durable, send the markers. If the append of CompleteCommit or
+        // CompleteAbort has failed, retry it here, because no client request will.
         match result {
             Ok(()) => self.start_markers(&id, true),
             Err(code) => {

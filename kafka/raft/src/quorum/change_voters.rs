@@ -3,11 +3,12 @@
 //! Voters change one at a time, so that the majorities of two successive voter sets always overlap. A voter set takes
 //! effect when it is appended, not when it is committed.
 //!
-//! A voter is not removed on request while it and an observer with its id are both fetching.
-//! An updated endpoint must respond before it enters the voter set. A new voter cannot reuse another's directory id.
+//! RemoveRaftVoter is rejected while both the voter and an observer with the same node id are fetching. A voter's new
+//! endpoint must respond to ApiVersions before it enters the voter set. A new voter cannot reuse another's directory
+//! id.
 //!
-//! A voter without records votes only for a candidate without any (`election`). So a voter is removed only if a
-//! majority of the remaining voters has records.
+//! A voter with an empty log votes only for a candidate with an empty log (`may_have_been_reformatted` in `election`).
+//! So a voter is removed only if a majority of the remaining voters has a non-empty log.
 
 use protocol::ErrorCode;
 use protocol::messages::update_raft_voter::CurrentLeader;
@@ -230,8 +231,8 @@ impl Quorum {
         }
     }
 
-    /// Whether both this voter and an observer with the same node id are fetching. The observer mistakes the voter's
-    /// entry for that of its own lost disk.
+    /// Whether both this voter and an observer with the same node id are fetching. With auto-join, such an observer
+    /// asks to remove the voter, because it assumes that the voter's entry describes a disk that the observer has lost.
     fn has_duplicate(&self, voter: ReplicaKey) -> bool {
         let (Role::Leader(leader), now) = (&self.role, self.clock.now) else { return false };
         let is_running = |key: ReplicaKey| {
@@ -263,8 +264,9 @@ impl Quorum {
         self.voters().find(key).ok_or(NOT_FOUND)?;
         let voters = self.voters().without(key.id).map_err(|_| LAST)?;
 
-        // A voter without records does not vote for a candidate that has some (`may_have_been_reformatted`), so a voter
-        // set that depends on its vote might never elect a leader again. Kafka has neither rule.
+        // A voter with an empty log does not vote for a candidate that has records (`may_have_been_reformatted`), so a
+        // voter set that needs that voter for a majority might never elect a leader again. Kafka restricts neither such
+        // votes nor such removals.
         let replicas = &self.ready_leader()?.replicas;
         let flushed = |voter: ReplicaKey| {
             if voter.matches(self.config.local) {
@@ -290,7 +292,8 @@ impl Quorum {
         self.check_kraft_version(&voter)?;
         let is_unchanged = *self.voters().find(key).ok_or(NOT_FOUND)? == voter;
 
-        // Static voters are not in the log, so the report is only kept for a later upgrade.
+        // With `kraft.version` 0 the voter set is not in the log. The leader only remembers the voter's directory id
+        // and endpoints, for a later upgrade to version 1.
         if let (0, Role::Leader(leader)) = (self.kraft_version(), &mut self.role) {
             leader.reported_voters.insert(key.id, voter);
             return Ok(Step::Nothing);
@@ -301,8 +304,9 @@ impl Quorum {
     /// Sends ApiVersions to the voter's new address, so that an unreachable endpoint never enters the voter set.
     fn probe(&mut self, voter: Voter) -> Result<Step, VoterChangeError> {
         let to = voter.endpoints.address(&self.config.listener).ok_or(NO_LISTENER)?.clone();
-        // Another voter at that address would respond instead. But a dead voter's address can be reused, and two
-        // followers may swap theirs.
+        // If another voter has this address, that voter would respond to the probe. So reject the leader's own address,
+        // and for a new voter also the address of a caught-up voter. Other addresses are allowed: a dead voter's
+        // address can be reused, and two followers may swap addresses.
         let (leader, is_new) = (self.ready_leader()?, self.voters().by_id(voter.key.id).is_none());
         let mut holders = self.voters().iter().filter(|it| it.endpoints.address(&self.config.listener) == Some(&to));
         if holders.any(|it| it.key.matches(self.config.local) || (is_new && self.is_caught_up(leader, it.key))) {

@@ -2,7 +2,8 @@
 //!
 //! Raft relies on a voter remembering what it has acknowledged, which a voter restored from a backup does not. But
 //! every legitimate winner of an election has all committed records. So a voter that has learned of committed records
-//! from any node can reject the candidates that lack them, and that never delays an election.
+//! from any node can reject the candidates that lack them, without ever rejecting a candidate that Raft would allow to
+//! win.
 
 use super::{Quorum, State};
 use crate::clock::Now;
@@ -33,7 +34,8 @@ impl Quorum {
         }
     }
 
-    /// The committed end that this replica has learned of, as long as its own log is behind it.
+    /// The end of the committed log as other nodes have reported it, or `None` once this replica's own log has reached
+    /// it.
     pub fn unreplicated_committed_end(&self) -> Option<OffsetAndEpoch> {
         Some(self.known_committed_end).filter(|end| *end > self.log.end())
     }

@@ -45,8 +45,8 @@ impl Election {
 }
 
 impl Quorum {
-    /// The election timeout. It doubles with each epoch that had no leader, because on a slow disk a vote takes longer
-    /// to persist than a short timeout lasts.
+    /// The election timeout. It doubles with each epoch that had no leader, because on a slow disk persisting a vote
+    /// can take longer than a short timeout.
     pub(super) fn election_ms(&self) -> u64 {
         let (timeouts, failed_epochs) =
             (self.config.timeouts, self.election_state.epoch.saturating_sub(self.log.end().epoch).clamp(0, 16));
@@ -96,15 +96,16 @@ impl Quorum {
 
         // The round is lost if there would be no majority even with all outstanding votes.
         let is_lost = !self.voters().has_majority(|voter| election.votes.get(&voter.id) != Some(&Vote::Rejected));
-        // The extension is for slow disks. A voter that has rejected a pre-vote is not waiting for its disk, and may
-        // grant the next one, so the timeout is not extended then.
+        // The election timeout is extended while disks are slow (`timeout_extension.rs`), but not after a voter has
+        // rejected a pre-vote. That voter is not waiting for its disk, and may grant the pre-vote of the next round.
         let is_rejected = self.state() == State::Prospective
             && election.votes.iter().any(|(id, vote)| *vote == Vote::Rejected && *id != self.config.local.id);
         let is_expired =
             self.clock.is_due(election.deadline_ms + if is_rejected { 0 } else { self.timeout_extension_ms() });
         match self.state() {
             State::Prospective if is_won => self.become_candidate(),
-            // The epoch has not changed, so its leader, if there is one, may still be alive.
+            // The pre-vote round has failed. It did not change the epoch, so return to this epoch's leader if one is
+            // known: that leader may still be alive.
             State::Prospective if is_lost || is_expired => self.become_follower_or_unattached(),
             State::Candidate if is_won => self.become_leader(&election.clone()),
             // A candidate that has lost also waits for the timeout, whose randomness breaks the tie between rivals.
@@ -170,7 +171,8 @@ impl Quorum {
             || marks::injected_bug!("quorum: vote for a shorter log");
         let is_up_to_date = is_up_to_date && (requester_end.offset == 0 || !self.may_have_been_reformatted());
         let granted = match (&self.role, self.election_state.voted) {
-            // A leader, and a follower that is in contact with it, see no reason for an election.
+            // A leader rejects every vote and pre-vote of its epoch, and a follower rejects pre-votes while its leader
+            // is alive.
             (Role::Leader(_), _) => false,
             _ if self.abstains() => false,
             (Role::Follower(follower), _) if follower.has_live_leader() => false,
@@ -194,8 +196,9 @@ impl Quorum {
             );
         }
 
-        // The followers of a failed leader time out together. If two won their pre-votes, each would vote for itself.
-        // So this replica yields to a rival with a longer log or a lower id.
+        // The followers of a failed leader time out together. If two of them won their pre-vote rounds, each would vote
+        // for itself and split the vote. So this replica abandons its own round after granting a pre-vote to a rival
+        // with a longer log or a lower node id.
         let is_preferred = requester_end > self.log.end() || requester.id < self.config.local.id;
         if granted && request.pre_vote && is_preferred && self.state() == State::Prospective {
             self.become_unattached(self.election_state);
@@ -203,11 +206,14 @@ impl Quorum {
         Ok(granted.into())
     }
 
-    /// Whether this is an initial voter that has no records yet. Formatting gives a replacement disk the same directory
-    /// id, so the voter may have acknowledged anything. It votes only for a candidate that has no records either.
+    /// Whether this replica has an empty log, and so may be a voter whose disk was replaced. Formatting with the
+    /// initial voters gives the new disk the old directory id, so the leader may have counted acknowledgements that
+    /// this replica has forgotten. Unlike in Kafka, such a replica votes only for a candidate whose log is empty too.
     ///
-    /// With an odd number of voters, either those with records or those without are a majority. With an even number the
-    /// rule is not needed, because any two majorities share a second voter.
+    /// This restriction cannot block an election: with an odd number of voters, either the voters with records or the
+    /// voters with empty logs form a majority, and can elect one of their own. With an even number of voters the
+    /// restriction is not applied: any two majorities then share at least two voters, so one that has kept its log
+    /// still rejects a stale candidate.
     fn may_have_been_reformatted(&self) -> bool {
         self.log.end().offset == 0 && self.kraft_version() > 0 && self.voters().iter().count() % 2 == 1
     }

@@ -69,7 +69,7 @@ impl Quorum {
         let endpoints = Endpoints::new(request.leader_endpoints.iter().map(|at| (&*at.name, &*at.host, at.port)));
         let receiver = ReplicaKey { id: request.voter_id, directory_id: claim.voter_directory_id };
 
-        // The leader's claim is valid even if the request was addressed to another directory id of this node.
+        // Accept the sender as the leader even if the request was addressed to another directory id of this node.
         let accepted = self.accept_leader(claim.leader_id, claim.leader_epoch, endpoints.unwrap_or_default());
         let error_code = accepted.and(self.check_receiver(receiver)).err().map_or(0, ErrorCode::code);
         let leader = self.leader_for_claimant(origin, claim.leader_id, claim.leader_epoch);
@@ -148,7 +148,8 @@ impl Quorum {
         })
     }
 
-    /// Follows a leader that has announced itself. Unlike a report from a third node, that ends a pre-vote round.
+    /// Follows the sender of BeginQuorumEpoch or EndQuorumEpoch as the leader. This ends a pre-vote round in progress,
+    /// which merely hearing of that leader from a third node does not.
     fn accept_leader(&mut self, id: i32, epoch: i32, endpoints: Endpoints) -> Result<(), ErrorCode> {
         self.check_sender(id, epoch)?;
         if let Err(alarm) = self.observe_leader(epoch, Some(id)) {
@@ -166,7 +167,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// A node that claims to lead the current epoch gets no leader in the response. `guard` explains why.
+    /// The leader to name in a response to BeginQuorumEpoch or EndQuorumEpoch. It is omitted if the sender claims to
+    /// lead the current epoch, because a Kafka controller terminates on seeing two leaders in one epoch (`guard.rs`).
     fn leader_for_claimant(&self, origin: &Origin, id: i32, epoch: i32) -> CurrentLeader {
         if epoch == self.election_state.epoch {
             CurrentLeader { epoch, id: -1, address: None }

@@ -51,8 +51,8 @@ impl Follower {
         Follower { deadline_ms, ..Follower::default() }
     }
 
-    /// A follower with a live leader rejects pre-votes. Unlike in Kafka, a resignation ends that immediately
-    /// (KAFKA-20895).
+    /// A follower with a live leader rejects pre-votes. Unlike in Kafka, it grants them again as soon as the leader has
+    /// resigned (KAFKA-20895).
     pub(super) fn has_live_leader(&self) -> bool {
         self.contact == Contact::Fetched
     }
@@ -79,7 +79,8 @@ impl Quorum {
     /// Keeps one fetch in flight, and gives up on the leader when the fetch timeout expires.
     pub(super) fn drive_follower(&mut self) {
         let Role::Follower(follower) = &self.role else { return };
-        // The extension is for a slow leader, not for one that is known to be gone.
+        // The fetch timeout is extended while disks are slow (`timeout_extension.rs`), but not if the leader is known
+        // to be gone.
         let timeout_extension_ms = if follower.contact == Contact::Lost || follower.is_connection_refused {
             0
         } else {
@@ -210,8 +211,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// A fetch acknowledges the log up to its offset, so the log must be flushed first. That holds for observers too,
-    /// because one can become a voter before it learns of that (KAFKA-17332).
+    /// A fetch acknowledges the log up to its offset, so the log must be flushed first. Observers flush first too,
+    /// because the leader may add an observer to the voters before the observer knows (KAFKA-17332).
     fn may_fetch(&self) -> bool {
         self.may_send(RequestKind::Fetch) && self.is_flushed() && !self.disk.is_writing()
     }
@@ -232,7 +233,8 @@ impl Quorum {
     fn truncation_offset(&self, diverging: OffsetAndEpoch) -> Option<i64> {
         let own = self.log.end_of_epoch(diverging.epoch)?;
 
-        // If this log lacks that epoch, truncate to the end of the one before it. The next fetch compares again.
+        // If this log has no records of the leader's diverging epoch, truncate to the end of the latest earlier epoch.
+        // The next fetch compares again.
         let offset = if own.epoch == diverging.epoch { own.offset.min(diverging.offset) } else { own.offset };
         Some(self.log.batch_boundary_at_or_below(offset)?.offset)
     }

@@ -33,7 +33,8 @@ impl Quorum {
         }
         match id {
             ..0 => Err(ErrorCode::InvalidRequest),
-            // Two nodes share an id. After a restart, a vote for the other would be mistaken for this node's candidacy.
+            // The sender has this node's id. If this node stored a vote for that id, it would read the vote after a
+            // restart as its own candidacy.
             _ if id == self.config.local.id => Err(ErrorCode::InvalidVoterKey),
             _ => Ok(()),
         }
@@ -55,7 +56,8 @@ impl Quorum {
         }
     }
 
-    /// The leader to report to `requester_id`. A node is never named to itself: if it is the leader, it already knows.
+    /// The leader to report in a response to `requester_id`. The leader is omitted if it is the requester itself: a
+    /// real leader already knows, and a Kafka controller that is wrongly named as the leader terminates.
     pub(super) fn leader_for(&self, origin: &Origin, requester_id: i32) -> CurrentLeader {
         let id = self.election_state.leader_id.filter(|id| *id != requester_id);
         let address = id.and(self.leader_endpoints.address(&origin.listener)).cloned();

@@ -97,7 +97,8 @@ impl Quorum {
     }
 
     pub(super) fn drive_leader(&mut self) {
-        // The high watermark comes first, because it can complete a voter change and the waiting fetches.
+        // Advance the high watermark first, because a new high watermark can complete a voter change and the waiting
+        // fetches.
         self.advance_high_watermark();
         self.drive_voter_change();
         self.complete_fetches();
@@ -163,7 +164,8 @@ impl Quorum {
 
     /// Advances the high watermark to the highest offset that a majority of the voters has flushed.
     ///
-    /// Kafka's leader counts the records that it has written. This one counts those it has flushed, like any voter.
+    /// Kafka's leader counts its own records towards the majority once it has written them. This leader counts them
+    /// only once it has flushed them, like any other voter.
     fn advance_high_watermark(&mut self) {
         let Role::Leader(leader) = &mut self.role else { return };
         let flushed = |voter: ReplicaKey| {
@@ -178,7 +180,8 @@ impl Quorum {
         if let Some(offset) =
             majority_value(self.log.voters(), flushed).filter(|offset| *offset > leader.epoch_start_offset)
         {
-            // A voter's offset can decrease, and so can the majority's after a voter change. The high watermark cannot.
+            // The offset that a majority has reached can decrease, after a voter change or if a voter loses its log.
+            // The high watermark must never decrease.
             self.high_watermark = self.high_watermark.max(offset);
             leader.high_watermark = Some(self.high_watermark);
         }

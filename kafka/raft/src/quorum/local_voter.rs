@@ -90,7 +90,8 @@ impl Quorum {
             voter_id: self.config.local.id,
             voter_directory_id: self.config.local.directory_id,
             listeners: self.config.endpoints.listed(|name, host, port| add_raft_voter::Listener { name, host, port }),
-            // The commit may need this node's next fetch, which must not wait behind this request.
+            // Ask the leader to respond before the new voter set is committed. Committing it may need this node's next
+            // Fetch, which must not wait behind this request.
             ack_when_committed: false,
         })
     }

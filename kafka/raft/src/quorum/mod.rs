@@ -19,7 +19,9 @@
 //!
 //! Every response enters through `responses`, and every state change goes through `role`.
 //!
-//! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
+//! In this crate, *durable* means flushed to the local disk. The `marks` macros are hooks for the simulator.
+//! `marks::reached!` is a coverage marker, and has no effect on behaviour. `marks::injected_bug!` is false in a normal
+//! build: the simulator enables it, to check that its tests find the bug that the string describes.
 
 mod change_voters;
 mod committed;
@@ -96,7 +98,7 @@ pub struct Quorum {
     applied_offset: i64,
     disk: DiskQueue<Completion>,
     in_flight: InFlight,
-    /// Responses that are withheld until `election_state` is durable.
+    /// Responses that are withheld until `election_state` is flushed to the `quorum-state` file.
     held_replies: Vec<Effect>,
     effects: VecDeque<Effect>,
     /// The last [`Effect::Leader`].
@@ -105,7 +107,8 @@ pub struct Quorum {
     alarms: Vec<(Alarm, u64)>,
     /// The number of leader discovery attempts. It selects the next peer, round-robin.
     discovery_count: usize,
-    /// Cleared once this replica has seen itself in a committed voter set, so that it stays out after a removal.
+    /// Whether auto-join may add this replica to the voters. It is cleared once the replica has seen itself in a
+    /// committed voter set, so that it does not add itself again after an operator removes it.
     wants_to_join: bool,
     /// The high watermark at the last call of [`Quorum::rejoin`], or -1. Having been removed from the voters before
     /// this offset does not prevent auto-join.
@@ -154,7 +157,8 @@ impl Quorum {
             is_abstaining: false,
             log,
             high_watermark: start_offset,
-            // What a killed process wrote is readable from the page cache, but may not be durable yet.
+            // Records that a killed process wrote are readable from the page cache but may not be on disk, so none of
+            // the log counts as flushed yet.
             flushed_offset: start_offset,
             flushing_offset: start_offset,
             committed_offset: start_offset,
@@ -212,7 +216,7 @@ impl Quorum {
         self.log.end()
     }
 
-    /// Whether the host has applied everything that the current leader had committed at some point.
+    /// Whether the host has applied the log up to a high watermark that the current leader has reported.
     pub fn has_caught_up(&self) -> bool {
         match &self.role {
             Role::Follower(follower) => follower.has_caught_up && self.applied_offset >= self.high_watermark,
@@ -370,7 +374,7 @@ impl Quorum {
         result
     }
 
-    /// What holds between any two events, whatever peers send and whatever was on disk.
+    /// Asserts the invariants that hold between any two events, whatever peers send and whatever was on disk.
     fn assert_invariants(&self) {
         let (log_end, local) = (self.log.end(), self.config.local);
         assert!(log_end.epoch <= self.election_state.epoch, "the log has a batch of a future epoch");
@@ -383,7 +387,7 @@ impl Quorum {
         assert!(self.committed_offset <= self.high_watermark, "records above the high watermark were committed");
         assert!(self.high_watermark <= log_end.offset, "the high watermark is beyond the log end");
 
-        // The role agrees with the persistent state, from which `resume` derives it after a restart.
+        // The role must agree with `election_state`, from which `resume` derives the role after a restart.
         let leader_id = self.election_state.leader_id;
         let has_voted_for_itself = self.election_state.voted.is_some_and(|voted| voted.matches(local));
         let is_consistent = match self.state() {
@@ -399,7 +403,8 @@ impl Quorum {
     }
 
     fn notify_host(&mut self) {
-        // This node is announced as the leader only once the host may append.
+        // This node reports itself as the leader only once the host has applied all records of earlier epochs, and so
+        // may append.
         let leader_id = self.election_state.leader_id.filter(|id| *id != self.config.local.id || self.may_append());
         let leader = LeaderAndEpoch { leader_id, epoch: self.election_state.epoch };
         if std::mem::replace(&mut self.announced, leader) != leader {

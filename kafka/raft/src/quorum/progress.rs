@@ -12,7 +12,8 @@ pub(super) struct Progress {
     pub(super) end_offset: Option<i64>,
     /// The time of its last Fetch or FetchSnapshot.
     pub(super) fetched: Option<Now>,
-    /// The latest time at which the leader's log had nothing that the replica lacks now.
+    /// The latest time at which the replica was caught up: it now has every record that the leader had then. This is
+    /// DescribeQuorum's `LastCaughtUpTimestamp`.
     pub(super) caught_up: Option<Now>,
     /// The leader's log end offset at the replica's last Fetch, and the time of that request.
     last_fetch_leader_end: Option<(i64, Now)>,
@@ -24,7 +25,8 @@ impl Progress {
         assert!(end_offset <= leader_end_offset, "a replica acknowledges records that the leader lacks");
         match self.last_fetch_leader_end.replace((leader_end_offset, now)) {
             _ if end_offset >= leader_end_offset => self.caught_up = Some(now),
-            // Under constant appends a replica never reaches the log end. It was caught up as of its previous fetch.
+            // Under constant appends a replica never reaches the current log end. If it has reached the log end that
+            // the leader had at its previous Fetch, it counts as caught up at that time.
             Some((leader_end, then)) if end_offset >= leader_end => self.caught_up = Some(then),
             _ => {}
         }

@@ -84,21 +84,22 @@ impl Quorum {
                 self.leader_endpoints.insert(&self.config.listener, address);
             }
 
-            // A replica that is still Prospective already knew this leader and has timed out on it, so its round
-            // continues.
+            // An Unattached replica follows the leader that it has just learned of. A replica that is still Prospective
+            // does not: it already knew this leader and has timed out on it, so its pre-vote round continues.
             if self.state() == State::Unattached && self.can_follow() {
                 self.become_follower_or_unattached();
             }
         }
         match (kind, response) {
-            // The request was sent in the previous state, so the rest of its response is obsolete.
+            // This response has just changed the replica's epoch, leader or state. The request was sent before that
+            // change, so the rest of the response is obsolete.
             _ if before != (self.election_state, self.state()) => {}
             _ if error != ErrorCode::None => return self.on_error(kind, from, error),
             (RequestKind::Vote(id), Response::Vote(vote)) => {
                 self.count_vote(id, vote.topics[0].partitions[0].vote_granted.into())
             }
             (RequestKind::BeginEpoch(_), Response::BeginQuorumEpoch(_)) => {
-                // The voter knows the leader now. Repeat the announcement only if it still does not fetch.
+                // The voter knows the leader now. Send BeginQuorumEpoch again only if the voter still does not fetch.
                 self.in_flight.back_off(kind, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
             (RequestKind::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_epoch_acknowledged(id),
@@ -134,8 +135,9 @@ impl Quorum {
             (RequestKind::BeginEpoch(_), E::InvalidVoterKey) => {
                 self.in_flight.back_off(kind, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
-            // The leader listens at the address that this node advertises. The peer did not send DUPLICATE_VOTER: that
-            // code is substituted here, and in no other alarm, so that the host can recognize this case.
+            // The leader has rejected UpdateRaftVoter, and listens at the very address that this node advertises. The
+            // alarm carries DUPLICATE_VOTER in place of the leader's INVALID_REQUEST. No other alarm uses that code, so
+            // the host can recognize a duplicate address by it.
             (RequestKind::UpdateLocalVoter, E::InvalidRequest) if is_own_address => {
                 return Err(Alarm::Refused(from, E::DuplicateVoter));
             }

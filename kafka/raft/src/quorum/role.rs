@@ -101,9 +101,9 @@ impl Quorum {
             && self.log.previous_voters().is_some_and(|voters| voters.contains(local));
 
         (self.voters().contains(local) || is_leaving)
-            // It must have refetched the records that it acknowledged and then lost.
+            // This replica must have refetched the records that it acknowledged and then lost.
             && self.log_end_before_loss.is_none()
-            // It must have the records that other nodes know to be committed.
+            // This replica must have the records that other nodes know to be committed.
             && self.unreplicated_committed_end().is_none()
             // After a forced recovery, the host may first install a newer log.
             && !self.is_candidacy_suspended
@@ -135,7 +135,8 @@ impl Quorum {
         }
         match (leader_id, self.election_state.leader_id) {
             (Some(got), Some(expected)) if got != expected => return Err(Alarm::TwoLeaders { epoch, got, expected }),
-            // A leader with this node's id that this replica does not remember was this node with a previous disk.
+            // A reported leader with this node's own id is not recorded. If this replica does not remember leading,
+            // that leader was this node before its disk was replaced.
             (Some(id), None) if id != self.config.local.id => {
                 self.become_unattached(QuorumState { leader_id, ..self.election_state });
                 self.leader_endpoints = self.endpoints_of(id);

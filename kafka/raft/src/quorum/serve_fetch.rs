@@ -27,7 +27,7 @@ pub(super) struct Fetch {
     end: OffsetAndEpoch,
     /// The replica's high watermark, which requests carry from version 18 (KIP-1166).
     pub(super) high_watermark: Option<i64>,
-    /// A high watermark above this one ends the wait.
+    /// The fetch stops waiting as soon as the leader's high watermark exceeds this offset.
     known_high_watermark: i64,
     bytes_max: usize,
     deadline_ms: u64,
@@ -114,7 +114,8 @@ impl Quorum {
                 }
             }
             Comparison::Snapshot(id) => {
-                // The replica's log cannot be compared with this one, so it does not count towards the high watermark.
+                // The replica needs a snapshot. Its log cannot be compared with the leader's, so its offset does not
+                // count towards the high watermark.
                 if let Some(progress) = progress {
                     progress.end_offset = None;
                 }

@@ -53,7 +53,8 @@ impl Plan {
         self.push_all(vec![RemoveUserScramCredentialRecord { name: name.to_owned().into(), mechanism }.into()])
     }
 
-    /// Records the users that the log directory was formatted with, unless the metadata has any credential.
+    /// Adds the SCRAM credentials of the users that the log directory was formatted with, unless the metadata has any
+    /// credential.
     pub(in crate::controller) fn add_first_users(&mut self) {
         if self.image.clients().credentials.is_empty() {
             let users = self.image.settings().security.first_users.clone();
@@ -63,8 +64,8 @@ impl Plan {
         }
     }
 
-    /// Records the users of a log directory that Kafka has formatted. Call it only for a new metadata log: the
-    /// bootstrap file remains, and a deleted user must not come back.
+    /// Adds the SCRAM credentials from the `bootstrap.checkpoint` file of a log directory that Kafka has formatted.
+    /// Call it only for a new metadata log: that file remains, and a deleted user must not come back.
     pub(in crate::controller) fn add_kafkas_first_users(&mut self) {
         for ((name, mechanism), credential) in self.image.settings().security.kafkas_first_users.clone() {
             self.push(credential_record(&name, mechanism, &credential));

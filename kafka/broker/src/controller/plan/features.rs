@@ -27,24 +27,29 @@ impl Plan {
         self.push(AbortTransactionRecord { reason: Some("another controller took over".into()) }.into());
     }
 
-    /// A new active controller's first change: it bootstraps an empty log, and completes its predecessor's elections.
+    /// A new active controller's first change, like Kafka's `ActivationRecordsGenerator`. It bootstraps an empty log,
+    /// and elects leaders for the partitions that need one, in case the previous controller failed before it had done
+    /// so.
     pub fn activate(&mut self) {
         self.bootstrap();
         self.detect_upgrade();
         self.elect_all(Election::AsNeeded, |_| true);
     }
 
-    /// Writes the initial feature levels and users to an empty log.
+    /// Writes the initial feature levels and SCRAM credentials to an empty log.
     pub(crate) fn bootstrap(&mut self) {
         if self.image.metadata_version() == 0 {
-            // Eligible leader replicas would pin `min.insync.replicas`, and are of no use to a single node.
+            // Eligible leader replicas (KIP-966) stay disabled on a single node. They are of no use there, and would
+            // allow `min.insync.replicas` to be set only cluster-wide.
             let elr = i16::from(self.image.settings().has_inter_broker_listener());
             let others = [(ELR_VERSION, elr)].into_iter().chain(record::GROUP_TYPE_FEATURES);
             for (name, default) in record::FEATURES.into_iter().chain(others) {
                 let highest = if name == ELR_VERSION { elr } else { features::highest(name) };
                 let chosen = features::bootstrap_level(&self.image.settings().statics, name);
                 let level = chosen.map_or(default, |level| level.min(highest));
-                // Kafka's formatter omits level 0. Where its default is 1, the operator has disabled the feature.
+                // Like `kafka-storage format`, write no record for level 0. The exception is `group.version` at a
+                // `metadata.version` where it defaults to 1: level 0 then means that the operator has disabled it,
+                // which takes a record.
                 if level > 0 || (name == GROUP_VERSION && self.image.metadata_version() >= GROUPS_SINCE) {
                     self.push_level(name, level);
                 }
@@ -65,7 +70,8 @@ impl Plan {
 
     /// Sets a level if it lies in the requested direction.
     pub(crate) fn move_feature(&mut self, name: &str, level: i16, direction: Direction) -> Result<(), Rejection> {
-        // Only a record disables the consumer protocol, so a downgrade writes one even if the level was never set.
+        // Only an explicit record of `group.version` 0 disables the consumer protocol, so a downgrade writes one even
+        // if the level was never set.
         let current = self.level(name);
         let disables_groups = name == GROUP_VERSION && level == 0 && direction != Direction::Upgrade;
         if level == current && !disables_groups {
@@ -139,7 +145,8 @@ impl Plan {
         {
             "Replication between regions may have stored data that the previous release misreads."
         } else if name == KRAFT_VERSION && (level == 0 || self.image.settings().cluster().has_quorum_address()) {
-            // Without a quorum address there is no voter to wait for. The voter record follows when the log is shared.
+            // A standalone node, which has no controller address, may raise `kraft.version` directly, because it has no
+            // other voters to wait for. Its voter set is written once a controller address is configured.
             "It rises by itself once all voters are Ringlogs that have reached the leader, and never falls."
         } else if name == ELR_VERSION && self.image.metadata_version() < ELR_SINCE {
             &format!("{name} could not be set to {level} because it depends on metadata.version level {ELR_SINCE}")

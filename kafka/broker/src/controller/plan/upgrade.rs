@@ -10,7 +10,9 @@ use crate::metadata::features::{RINGLOG_REPLICATION, RINGLOG_REPORTS, RINGLOG_VE
 use crate::metadata::record;
 
 impl Plan {
-    /// On activation. In any order of restarts, the first upgraded active controller still finds its predecessor's registration.
+    /// Runs when a controller becomes active, and marks the upgrade as pending if a node of the old release is
+    /// registered. Whatever the order of a rolling restart, the first upgraded active controller still finds the
+    /// registration of the previous, old controller.
     pub(super) fn detect_upgrade(&mut self) {
         let members = self.image.members();
         let brokers = members.brokers.values().map(|node| Vec::from_iter(node.features.iter().map(|it| &*it.name)));
@@ -30,7 +32,8 @@ impl Plan {
         }
     }
 
-    /// Holds the new formats back exactly while the level is 0.
+    /// Sets the upgrade as pending, which keeps the new formats from being written, exactly while `ringlog.version` is
+    /// 0.
     pub(super) fn follow_ringlog_version(&mut self) {
         let is_pending = self.level(RINGLOG_VERSION) == 0;
         if is_pending != self.image.is_upgrade_pending() {

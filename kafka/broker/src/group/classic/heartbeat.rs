@@ -42,7 +42,8 @@ impl GroupCoordinator {
     /// The result of a heartbeat in the group's current state. It does not restart the session.
     pub(in crate::group) fn check_heartbeat(&mut self, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         match self.check_group_id_and_active(&request.group) {
-            // The member cannot be validated yet, and an error would only cause a needless rebalance.
+            // While the coordinator is loading, heartbeats succeed, as in Kafka. The member cannot be validated yet,
+            // and an error would only cause a needless rebalance.
             Err(ErrorCode::CoordinatorLoadInProgress) => return Ok(()),
             other => other?,
         }
@@ -62,7 +63,7 @@ impl ClassicGroup {
             return Err(ErrorCode::IllegalGeneration);
         }
 
-        // Only the join phase needs the member to act. In the sync phase it already has the new generation.
+        // Only in PreparingRebalance must the member rejoin. In CompletingRebalance it already has the new generation.
         if self.is_preparing() { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
     }
 }

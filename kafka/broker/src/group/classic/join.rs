@@ -131,10 +131,12 @@ impl GroupCoordinator {
             return self.cx.refuse_join(to, request.member.as_str(), error);
         }
 
-        // A join may start a rebalance, which the held heartbeats of the other members must report.
+        // A join may start a rebalance. Other members whose heartbeat responses are being held (`group/hold.rs`) must
+        // then get REBALANCE_IN_PROGRESS.
         self.holds.mark_changed(&request.group);
 
-        // A consumer group with members serves classic members itself. An empty one becomes a classic group.
+        // A KIP-848 consumer group that has members also accepts JoinGroup from classic members. An empty consumer
+        // group is converted to a classic group.
         if self.join_consumer_group(to, &request) {
             return;
         }
@@ -143,8 +145,8 @@ impl GroupCoordinator {
             return group.join(&mut self.cx, to, request);
         }
 
-        // Only a new member may create a group. One with an id is left over from a group that is gone, and must start
-        // again.
+        // Only a JoinGroup without a member id may create a group. A client that sends a member id belongs to a group
+        // that no longer exists, and gets UNKNOWN_MEMBER_ID so that it joins afresh.
         if !lacks_member_id {
             return self.cx.refuse_join(to, request.member.as_str(), ErrorCode::UnknownMemberId);
         }
@@ -154,7 +156,7 @@ impl GroupCoordinator {
         let mut group = self.new_group(request.group.clone());
         let mut classic = ClassicGroup::new(&group, Some(now.wall_ms));
         if !classic.supports_protocols(&request.protocol_type, &request.protocols) {
-            // Kafka creates the group anyway, but an empty group would be of no use.
+            // Kafka creates the group even when it rejects this first join. Here no empty group is left behind.
             return self.cx.refuse_join(to, "", ErrorCode::InconsistentGroupProtocol);
         }
 
@@ -196,7 +198,8 @@ impl GroupCoordinator {
 }
 
 impl Group {
-    /// Joins a classic group, which a group that only has offsets becomes first. Other types refuse the member.
+    /// Handles JoinGroup for an existing group. A group that only stores offsets first becomes a classic group. Groups
+    /// of other types reject the member.
     fn join(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest) {
         if let GroupKind::OffsetsOnly = self.kind {
             self.kind = GroupKind::Classic(Box::new(ClassicGroup::new(self, Some(cx.now.wall_ms))));
@@ -213,7 +216,8 @@ impl ClassicGroup {
     fn join(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest) {
         let member_id = request.member.as_str();
         if !self.has_room_for(&request.member, cx.settings.members_max) {
-            // If this is a current member, the group is over its limit and shrinks by removing it.
+            // The group has reached `group.max.size`. If the rejected member already belongs to it, the member is
+            // removed, which shrinks an oversized group.
             self.evict(cx, &request.member);
             cx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         } else if !self.supports_protocols(&request.protocol_type, &request.protocols) {
@@ -232,7 +236,7 @@ impl ClassicGroup {
     }
 
     /// Whether `group.max.size` admits the member. In the join phase only the members that have rejoined count, so that
-    /// an oversized group sheds the last to arrive. In the other states all members count.
+    /// an oversized group rejects the members that rejoin last. In the other states all members count.
     fn has_room_for(&self, id: &MemberId, members_max: usize) -> bool {
         match &self.state {
             State::Empty => true,
@@ -245,8 +249,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Handles a member without an id. A static member is recognized by its instance id. A dynamic member first gets
-    /// only its id if its version allows that, so that a lost response leaves no orphaned member behind (KIP-394).
+    /// Handles a member without an id. A static member is recognized by its instance id. From JoinGroup version 4, a
+    /// dynamic member first gets only its id, with MEMBER_ID_REQUIRED, so that a lost response leaves no orphaned
+    /// member behind (KIP-394).
     fn join_unknown_member(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest) {
         let id = cx.ids.next(request.id_prefix());
         let known = request.instance.as_ref().and_then(|i| self.static_members.get(i)).cloned();
@@ -272,7 +277,7 @@ impl ClassicGroup {
 
     /// Adds a new member, and starts a rebalance or lets the member take part in the current one.
     fn add_new_member(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest, id: MemberId) {
-        // More members are likely to follow, so this extends the initial delay.
+        // More members are likely to follow, so this join extends the wait of `group.initial.rebalance.delay.ms`.
         if let State::PreparingRebalance { initial: Some(delay) } = &mut self.state {
             delay.has_new_member = true;
         }
@@ -345,7 +350,7 @@ impl ClassicGroup {
         let old_leader = self.leader.clone();
         let Some(mut member) = self.members.remove(old) else { return };
 
-        // If the old process is still running, this error makes it stop.
+        // If the member's old process is still running, FENCED_INSTANCE_ID makes it stop.
         fail_awaiting(cx, member.awaiting, old.as_str(), ErrorCode::FencedInstanceId);
         member.awaiting = Awaiting::Nothing;
         cx.timers.cancel(Timer::Session(self.id.clone(), old.clone()));
@@ -361,8 +366,9 @@ impl ClassicGroup {
             State::Stable(current) if self.select_protocol().as_ref() == Some(&current.protocol) => {
                 self.store_replacement(cx, to, &request, before, old_leader, new);
             }
-            // A Stable group must switch its protocol. In CompletingRebalance, the leader may already have assigned to
-            // the old id.
+            // Rebalance in two cases: the group is Stable but the member's new protocols change the selected protocol,
+            // or it is in CompletingRebalance, where the leader may already have assigned partitions to the old member
+            // id.
             State::Stable(_) | State::CompletingRebalance { .. } => {
                 self.prepare_rebalance(cx, "a static member rejoined")
             }
@@ -414,7 +420,8 @@ impl ClassicGroup {
     ) {
         let StaticReplacement { ticket, skips_assignment, instance, old, old_leader, new } = replaced;
 
-        // A newer request or a rebalance may have taken over the JoinGroup in the meantime.
+        // During the append, a newer JoinGroup of this member or a rebalance may have responded to the waiting request
+        // already.
         let waits = self.members.get(&new).is_some_and(|m| m.awaiting == Awaiting::Join(ticket));
         if !waits || !matches!(self.state, State::Stable(_)) {
             return;
@@ -425,8 +432,8 @@ impl ClassicGroup {
         let mut reply = self.join_reply(&new);
         match result {
             Ok(()) if skips_assignment => reply.skip_assignment = self.is_leader(&new),
-            // An older client that saw itself as the leader would compute an assignment, which a Stable group ignores.
-            // So the response names the old id as the leader.
+            // A client without `skip_assignment` (KIP-814) that saw itself as the leader would compute an assignment,
+            // which a Stable group ignores. So the response names the old id as the leader.
             Ok(()) => {
                 reply.members.clear();
                 reply.leader = old_leader.map(|id| id.to_string()).unwrap_or_default();

@@ -45,7 +45,8 @@ impl ClassicGroup {
     fn leave(&mut self, cx: &mut GroupContext, leaving: &[MemberIdentity]) -> Vec<Result<(), ErrorCode>> {
         let outcomes: Vec<_> = leaving.iter().map(|leaving| self.leave_member(cx, leaving)).collect();
 
-        // One rebalance covers all of them. An Empty group can only have lost pending members, and stays Empty.
+        // One rebalance covers all the members that have left. An Empty group can only have lost pending members, and
+        // stays Empty.
         if outcomes.iter().any(Result::is_ok) && !self.is_empty() {
             self.rebalance(cx, "a member left");
         }

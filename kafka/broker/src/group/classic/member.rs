@@ -71,7 +71,7 @@ impl Member {
             + self.assignment.len()
     }
 
-    /// Charges the member for its current metadata, in place of its previous charge.
+    /// Counts the member's current metadata against the memory limit, in place of the amount that was counted before.
     pub(crate) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
         self.charge =
             memory.charge(id.as_str().len() * MEMBER_ID_COPIES + self.kept_bytes() + memory_of(&self.protocols));

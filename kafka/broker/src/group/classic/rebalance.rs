@@ -36,7 +36,8 @@ impl ClassicGroup {
         }
         cx.timers.cancel(Timer::Sync(self.id.clone()));
 
-        // The first member would complete the join phase alone, and each further one would cause another rebalance.
+        // An Empty group first waits `group.initial.rebalance.delay.ms`. Otherwise its first member would complete the
+        // join phase alone, and each further member would cause another rebalance.
         if self.is_empty() {
             return self.begin_initial_delay(cx);
         }
@@ -99,8 +100,8 @@ impl ClassicGroup {
         } else if self.elect_joined_leader() {
             self.start_next_generation(cx);
         } else {
-            // Only absent static members are left. A generation needs a leader that is present to compute the
-            // assignment.
+            // Only static members that have not rejoined are left. The join phase is extended, because the next
+            // generation needs a leader that has joined and can compute the assignment.
             tracing::warn!(group = %self.id, "no member rejoined; waiting once more");
             cx.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout_ms().max(REJOIN_WAIT_MS_MIN));
         }
@@ -118,7 +119,8 @@ impl ClassicGroup {
         true
     }
 
-    /// Increments the generation. It wraps around to 1, because clients send a negative one when they have none.
+    /// Increments the generation. It wraps around to 1, because a negative generation in a request means that the
+    /// client has none.
     fn advance_generation(&mut self) {
         self.generation = self.generation.checked_add(1).unwrap_or(1);
     }
@@ -156,8 +158,8 @@ impl ClassicGroup {
         }
         debug_assert_eq!(self.joined_count(), 0, "no JoinGroup waits after the join phase");
 
-        // Heartbeats succeed in the sync phase. Without this deadline, a leader that never sends SyncGroup would block
-        // the group.
+        // Heartbeats succeed in the sync phase. Without a deadline for SyncGroup, a leader that never sends SyncGroup
+        // would block the group.
         cx.set_timer(Timer::Sync(self.id.clone()), self.rebalance_timeout_ms());
     }
 
@@ -244,7 +246,8 @@ impl ClassicGroup {
 
     /// Removes a member or pending member whose session has expired.
     pub(crate) fn on_session_timeout(&mut self, cx: &mut GroupContext, id: &MemberId) {
-        // A member whose request waits stays. Its session restarts when it gets the response.
+        // A member whose JoinGroup or SyncGroup is waiting for its response is not removed. Its session restarts when
+        // it gets the response.
         if !self.pending_members.contains_key(id)
             && self.members.get(id).is_none_or(Member::is_exempt_from_session_timeout)
         {
@@ -259,7 +262,8 @@ impl ClassicGroup {
                 self.complete_join(cx);
             }
         } else if was_member {
-            // Its partitions need a new owner. A pending member had none, so its timeout causes no rebalance.
+            // The removed member's partitions need a new owner. A pending member had none, so its timeout causes no
+            // rebalance.
             self.prepare_rebalance(cx, "a member timed out");
         }
     }

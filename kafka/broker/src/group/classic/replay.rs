@@ -23,7 +23,8 @@ impl ClassicGroup {
         let static_members = |(id, m): (&MemberId, &Member)| Some((m.instance.clone()?, id.clone()));
         classic.static_members = classic.members.iter().filter_map(static_members).collect();
 
-        // The record may name no leader, or one that is not a member. Any member restores the invariant.
+        // The record may name no leader, or one that is not a member. Any member then becomes the leader, because a
+        // group with members must have one.
         let leader = value.leader.as_deref().map(MemberId::from).filter(|id| classic.members.contains_key(id));
         classic.leader = leader.or_else(|| classic.members.keys().next().cloned());
 

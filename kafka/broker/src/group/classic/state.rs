@@ -104,7 +104,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Ties `then` to this incarnation of the group, for an append of its records.
+    /// Builds the record of an append in flight: `then` runs when the append completes, on this group and not on a
+    /// later group with the same id.
     pub(crate) fn pending(&self, then: Continuation) -> Pending {
         Pending { group: self.id.clone(), incarnation: self.incarnation, then }
     }
@@ -150,7 +151,8 @@ impl ClassicGroup {
         self.members.insert(id, member);
     }
 
-    /// The protocol type is charged to the group, which keeps it after its last member has left.
+    /// Counts the protocol type's memory against the group rather than a member, because the group keeps it after its
+    /// last member has left.
     pub(crate) fn charge_protocol_type(&mut self, oversized_names: &OversizedNameBudget) {
         self._protocol_type_charge = oversized_names.charge(self.protocol_type.as_deref().unwrap_or_default());
     }

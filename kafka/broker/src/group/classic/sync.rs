@@ -59,8 +59,8 @@ impl GroupCoordinator {
     pub(crate) fn sync(&mut self, now: Now, to: RequestTicket, request: SyncRequest) {
         self.cx.now = now;
         let refusal = match self.check_group_id_and_active(&request.group) {
-            // The load restores only generations that had an assignment, so the member must rejoin to learn its
-            // generation.
+            // While the coordinator is loading, return REBALANCE_IN_PROGRESS. Only generations with a stored assignment
+            // are loaded, so the member must rejoin to learn its generation.
             Err(ErrorCode::CoordinatorLoadInProgress) => Some(ErrorCode::RebalanceInProgress),
             Err(error) => Some(error),
             Ok(()) => None,
@@ -135,24 +135,27 @@ impl ClassicGroup {
         assert!(self.is_leader(&request.member), "only the leader's assignment is stored");
         let State::CompletingRebalance { is_storing_assignment, .. } = &mut self.state else { return };
 
-        // If the leader retries, its first assignment counts.
+        // If the leader retries SyncGroup while its assignment is being written, the second assignment is ignored.
         if std::mem::replace(is_storing_assignment, true) {
             return;
         }
 
-        // Only current members can get an assignment, and only its growth needs more memory.
+        // Only current members can get an assignment, and only the bytes by which the assignments grow need more
+        // memory.
         let assignment: HashMap<MemberId, Arc<[u8]>> =
             request.assignments.into_iter().filter(|(id, _)| self.members.contains_key(id)).collect();
         let before: usize = self.members.values().map(|member| member.assignment.len()).sum();
         let more = assignment.values().map(|it| it.len()).sum::<usize>().saturating_sub(before);
 
         // An assignment that averages at most `MEMBER_OVERHEAD_BYTES` per member is always accepted, so that the group
-        // can rebalance even at the memory limit. Each member is already charged that much, which bounds the excess.
+        // can rebalance even at the memory limit. Each member already counts that many bytes against the limit, so the
+        // limit is exceeded by a bounded amount.
         let is_small = before + more <= self.members.len() * MEMBER_OVERHEAD_BYTES;
         if !is_small && !cx.memory.pool.fits_hard_limit(more) {
             let error = cx.refuse_for_memory(&self.id);
 
-            // Clients raise this error to the application, so only the leader gets it. The others rejoin.
+            // The assignment does not fit in memory. Clients raise the resulting error to the application, so only the
+            // leader gets it. The others rejoin.
             if let Some(leader) = self.members.get_mut(&request.member)
                 && let Awaiting::Sync(ticket) = leader.awaiting
             {

@@ -1,6 +1,7 @@
 //! Classic members in a consumer group, during a rolling migration between the protocols (KIP-848). JoinGroup acts as a
 //! full heartbeat, and its response carries the member epoch as the generation. SyncGroup fetches what the coordinator
-//! has assigned. Heartbeat makes the member rejoin whenever it can advance. There is no leader.
+//! has assigned. Heartbeat makes the member rejoin whenever it has partitions to revoke or receive, or a new epoch to
+//! reach. There is no leader.
 
 use super::member::{Classic, ConsumerMember, MemberMetadata, sorted_names};
 use super::membership::JoinKind;
@@ -228,7 +229,8 @@ impl Group {
     }
 
     /// The result of a classic Heartbeat in a consumer group. A classic member advances only by JoinGroup, so
-    /// REBALANCE_IN_PROGRESS is returned whenever it has a step to take.
+    /// REBALANCE_IN_PROGRESS is returned whenever it must revoke partitions, can receive released ones, or can move to
+    /// a new epoch.
     pub(crate) fn check_classic_heartbeat(
         &self,
         cx: &mut GroupContext,
@@ -240,9 +242,10 @@ impl Group {
             return Err(ErrorCode::IllegalGeneration);
         }
 
-        // While the next target assignment is deferred, rejoining would only return the same generation. Kafka always
-        // compares with the assignment epoch. But removing a member schedules no assignment, and in a group of only
-        // classic members it takes a JoinGroup to compute one.
+        // The member must rejoin if its epoch is behind. While the next target assignment is deferred (KIP-1263),
+        // compare with the assignment epoch, as Kafka always does: rejoining would only return the same generation.
+        // Otherwise compare with the group epoch. Removing a member bumps only that epoch, and in a group of only
+        // classic members nothing but a JoinGroup computes the next target assignment.
         let is_deferred = cx.timers.is_set(&Timer::Assign(self.id.clone()));
         let reachable_epoch = if is_deferred { state.assignment_epoch } else { state.epoch };
         let has_released_partitions =

@@ -150,7 +150,8 @@ impl ConsumerHeartbeat {
         }
     }
 
-    /// Whether it may add to the [`MemberMetadata::bytes`] of a member. Only a join can bring a new instance id.
+    /// Whether this heartbeat may add to the [`MemberMetadata::bytes`] of a member. Only a join can bring a new
+    /// instance id.
     fn may_grow(&self, before: &MemberMetadata) -> bool {
         self.subscribed_topic_names.is_some()
             || self.regex.is_some()
@@ -210,7 +211,8 @@ impl GroupCoordinator {
         let state = group.and_then(Group::consumer);
         let before = state.and_then(|state| state.member_for(id, instance));
 
-        // A member that leaves needs no memory, and an unknown one must get the error that makes it rejoin.
+        // A member that leaves needs no memory, and an unknown member must get UNKNOWN_MEMBER_ID, which makes it
+        // rejoin, rather than an error about memory.
         let may_grow = || before.is_some_and(|member| request.may_grow(&member.metadata));
         if request.epoch < JOIN_EPOCH || (request.epoch > JOIN_EPOCH && !may_grow()) {
             return Ok(());
@@ -238,14 +240,16 @@ impl GroupCoordinator {
         let reply = state.heartbeat(&mut step, request);
         let records = step.records;
 
-        // A response with nothing new may be held, so that the member learns of the next change at once.
+        // A response with nothing new may be held back like a long poll (`group/hold.rs`), so that the member learns of
+        // the next change at once.
         let has_update = !records.is_empty() || reply.epoch != request.epoch || reply.assignment.is_some();
         if !has_update && let Some(ms) = self.consumer_hold_ms(request) {
             self.hold_heartbeat(to, HeldHeartbeat::Consumer(request.identity_only()), ms);
             return Ok(());
         }
 
-        // This step may have computed new targets, or released partitions that other members wait for.
+        // This heartbeat may have computed a new target assignment, or released partitions that other members wait for,
+        // so the held heartbeats of those members must be checked again.
         if !records.is_empty() {
             self.holds.mark_changed(&request.group);
         }
@@ -262,7 +266,7 @@ impl GroupCoordinator {
         let group = self.groups.get(&request.group);
         let is_convertible = group.is_none_or(Group::is_convertible);
 
-        // Check before converting, so that a refused member leaves the group as it was.
+        // Validate the join before converting a classic group, so that a rejected join does not change the group.
         let (joining, records) = if let Some(state) = group.and_then(Group::consumer) {
             (check(state)?, Vec::new())
         } else if is_convertible {
@@ -289,7 +293,8 @@ impl GroupCoordinator {
         let reply = state.heartbeat(&mut step, request);
         let mut records = step.records;
 
-        // A first member without topics does not bump the epoch, so nothing has recorded the initial one yet.
+        // A first member that subscribes to no topic does not bump the group epoch, so no record has the new group's
+        // initial epochs yet. Write them now.
         if is_convertible && state.epoch == INITIAL_EPOCH {
             records.extend([group_epoch(id, state), assignment_epoch(id, state)]);
         }
@@ -322,7 +327,7 @@ impl GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    /// Advances a member whose heartbeat is being held, and adds the resulting records to `records`. Returns its
+    /// Reconciles a member whose heartbeat is being held, and adds the resulting records to `records`. Returns its
     /// response, or `None` if nothing has changed.
     pub(crate) fn recheck_consumer_heartbeat(
         &mut self,
@@ -378,9 +383,9 @@ impl ConsumerGroup {
 
     /// Applies a validated heartbeat of a current or joining member.
     ///
-    /// The owned partitions count only if the heartbeat has the member's current epoch. A delayed heartbeat, or one
-    /// that rejoins, may predate partitions that were assigned since. The response carries the current epoch, with
-    /// which the member then reports again.
+    /// The partitions that the heartbeat reports as owned are ignored unless the heartbeat has the member's current
+    /// epoch. A delayed heartbeat, or one that rejoins, may predate partitions that were assigned since. The response
+    /// carries the current epoch, with which the member then reports again.
     fn heartbeat(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
         self.principal.clone_from(&request.principal);
         let id = &request.member;
@@ -394,7 +399,8 @@ impl ConsumerGroup {
         self.reply(step.cx, step.group, id, assignment_changed || request.is_full())
     }
 
-    /// The member's heartbeat interval. It is shorter while the member waits for others to revoke its partitions.
+    /// The member's heartbeat interval. It is shorter while the member waits for other members to release partitions of
+    /// its target assignment.
     pub(crate) fn interval_ms(&self, cx: &GroupContext, group: &GroupId, id: &MemberId) -> u64 {
         let interval_ms = cx.group_config_u64(group, "consumer.heartbeat.interval.ms");
         let awaits_others = self.members.get(id).is_some_and(|member| member.state == MemberState::Unreleased);

@@ -112,7 +112,7 @@ pub(crate) struct ConsumerMember {
 }
 
 impl ConsumerMember {
-    /// Charges the member for its current metadata, in place of its previous charge.
+    /// Counts the member's current metadata against the memory limit, in place of the amount that was counted before.
     pub(crate) fn charge_to(&mut self, id: &MemberId, memory: &MemberMemory) {
         self.charge = memory.charge(self.metadata.bytes(id));
     }

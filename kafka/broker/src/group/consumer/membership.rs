@@ -33,14 +33,16 @@ impl ConsumerGroup {
         };
         let Some(member) = self.members.get(current) else { return Ok(JoinKind::Direct) };
 
-        // A classic member cannot announce a temporary leave, so the rule applies only if both use the consumer
-        // protocol.
+        // A static member can be replaced only after it has left with member epoch -2. Otherwise the join fails with
+        // UNRELEASED_INSTANCE_ID. The classic protocol has no such temporary leave, so that error applies only if both
+        // the old and the new member use the consumer protocol.
         if !is_classic && !member.is_classic() && member.epoch != STATIC_LEAVE_EPOCH {
             return Err(modern::unreleased_instance(id, instance, current));
         }
 
-        // A member cannot have both its own assignment and that of the member it replaces. Deviation: Kafka accepts the
-        // join, and overwrites the member's own assignment. No client changes its instance id under one member id.
+        // Reject a current member that joins with another member's instance id: it cannot have both its own assignment
+        // and that of the member it would replace. Deviation: Kafka accepts the join, and overwrites the member's own
+        // assignment. No client changes its instance id under one member id.
         if self.members.contains_key(id) {
             return Err(GroupError::invalid(format!(
                 "Member {id} is already in the group and cannot take over instance id {instance}."
@@ -65,7 +67,8 @@ impl ConsumerGroup {
     pub(super) fn replace(&mut self, step: &mut Step<'_>, old: &MemberId, new: &MemberId) {
         let target = self.targets.get(old).cloned();
 
-        // Removing the member forgets the epoch in which it got each partition, which commit validation still needs.
+        // Save the epoch in which the member got each partition. Removing the old member id drops those epochs, but
+        // OffsetCommit validation still needs them (KIP-1251).
         let since: Vec<_> = self
             .owners
             .iter()
@@ -119,7 +122,7 @@ impl ConsumerGroup {
         self.update_patterns(step, old_pattern, new_pattern.clone());
         self.update_memory_charge(&step.cx.memory);
 
-        // A new member without any topic changes no assignment, so it joins in the current epoch.
+        // A new member without any topic changes no assignment, so it joins without a bump of the group epoch.
         let resolved = new_pattern.and_then(|pattern| self.patterns.get(&pattern));
         subscription_differs.unwrap_or(has_names || resolved.is_some_and(|resolved| !resolved.topics.is_empty()))
     }
@@ -131,7 +134,8 @@ impl ConsumerGroup {
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
         self.update_patterns(step, member.metadata.pattern().cloned(), None);
 
-        // The new epoch's record must have the hash of the topics that are still subscribed.
+        // Recompute the metadata hash first, because the record of the new group epoch must cover only the topics that
+        // are still subscribed.
         self.refresh_topics(step, true);
         self.update_memory_charge(&step.cx.memory);
 

@@ -2,7 +2,7 @@
 //!
 //! A member is refused if the topics that it adds to the group do not fit. But topics also appear and grow without a
 //! request, so each assignment reserves its memory too. If that fails, the group keeps assigning the partitions that it
-//! has, and the new ones wait for room.
+//! has, and the new partitions stay unassigned until memory is free.
 
 use super::member::MemberMetadata;
 use super::partitions;
@@ -20,7 +20,7 @@ use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The partitions that a group may assign, and its charge.
+/// The partitions that a group may assign, and the memory that is reserved for them.
 #[derive(Debug, Default)]
 pub(super) struct Reservation {
     /// The number of partitions by topic.
@@ -78,7 +78,7 @@ impl ConsumerGroup {
         self.update_memory_charge(&cx.memory);
     }
 
-    /// Whether partitions that were left out can be assigned now.
+    /// Whether partitions that were left unassigned for lack of memory can be assigned now.
     pub(super) fn unassigned_partitions_now_fit(&mut self, cx: &GroupContext) -> bool {
         if !self.reservation.is_partial || self.epoch != self.assignment_epoch {
             return false;
@@ -106,7 +106,8 @@ impl ConsumerGroup {
         self.update_memory_charge(memory);
     }
 
-    /// Updates the charge. Partitions that are no longer reserved count until their owners have revoked them.
+    /// Updates the memory that the group counts against the limit. Partitions that are no longer reserved count until
+    /// their owners have revoked them.
     pub(super) fn update_memory_charge(&mut self, memory: &MemberMemory) {
         if self.members.is_empty() {
             self.reservation = Reservation::default();

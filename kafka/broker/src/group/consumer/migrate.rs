@@ -45,7 +45,7 @@ impl GroupCoordinator {
         let mut records = self.convert(id, Box::new(state));
         records.extend(snapshot);
 
-        // Ending the classic group has cancelled the sessions.
+        // Tearing down the classic group has cancelled its members' session timers, so start them again.
         if let Some(state) = self.groups.get(id).and_then(Group::consumer) {
             state.members.keys().for_each(|member| state.restart_session(&mut self.cx, id, member));
         }
@@ -65,7 +65,8 @@ impl ClassicGroup {
             return Err(self.cannot_upgrade("the group size exceeds the consumer group maximum size"));
         }
 
-        // The generation becomes every epoch, so the members' next requests are still valid.
+        // The classic generation becomes the group epoch, the assignment epoch and every member epoch, so the members'
+        // next requests are still valid.
         let epoch = self.generation.max(0);
         let mut state = ConsumerGroup { epoch, assignment_epoch: epoch, ..ConsumerGroup::default() };
         for (id, member) in &self.members {

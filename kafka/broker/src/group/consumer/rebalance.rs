@@ -37,7 +37,8 @@ impl ConsumerGroup {
         }
         self.assign_if_due(step);
 
-        // Only this member moves. Each of the others does so with its own heartbeat, so there is no group-wide barrier.
+        // Only this member is reconciled. Each of the others is reconciled on its own heartbeat, so there is no
+        // group-wide barrier.
         self.reconcile(step, id, owned)
     }
 
@@ -49,7 +50,7 @@ impl ConsumerGroup {
     }
 
     /// Computes the target assignment if the group epoch is ahead of it. Within `consumer.assignment.interval.ms` of
-    /// the last one it sets a timer instead, so that several changes share one assignment (KIP-1263).
+    /// the previous assignment it sets a timer instead, so that several changes share one assignment (KIP-1263).
     pub(super) fn assign_if_due(&mut self, step: &mut Step<'_>) {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
@@ -61,7 +62,8 @@ impl ConsumerGroup {
     }
 
     fn assign(&mut self, step: &mut Step<'_>) {
-        // The assignor only sees partitions whose memory is reserved.
+        // Reserve memory for the subscribed partitions (`memory.rs`). Partitions that do not fit the memory limit are
+        // not passed to the assignor.
         self.reserve(step.cx);
         let assignor = self.assignor(step.cx.settings.consumer.default_assignor());
         let targets = assignor.assign(&self.spec(step));
@@ -77,7 +79,7 @@ impl ConsumerGroup {
             }
         }
 
-        // The epoch's record comes last, so that the log never has the new epoch without its targets.
+        // The record with the assignment epoch comes last, so that the log never has the new epoch without its targets.
         self.assignment_epoch = self.epoch;
         self.assigned_wall_ms = step.cx.now.wall_ms;
         step.records.push(records::assignment_epoch(step.group, self));
@@ -86,7 +88,8 @@ impl ConsumerGroup {
         );
     }
 
-    /// The assignor with the most votes, or the default if there are none. The first by name wins a tie.
+    /// The server-side assignor that most members prefer, or the default if no member names one. The first by name wins
+    /// a tie.
     pub(super) fn assignor(&self, default: Assignor) -> Assignor {
         let mut votes: BTreeMap<Arc<str>, usize> = BTreeMap::new();
         for name in self.members.values().filter_map(|member| member.metadata.assignor.clone()) {
@@ -116,7 +119,8 @@ impl ConsumerGroup {
         let nothing = PartitionSet::new();
         let mut target = Cow::Borrowed(self.targets.get(id).map_or(&nothing, |target| &**target));
 
-        // While the next assignment is deferred, the target may be older than the subscription.
+        // While the next target assignment is deferred (KIP-1263), the member's target may still have topics that it no
+        // longer subscribes to.
         let is_unsubscribed = |topic: &Uuid| {
             step.cx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.metadata, &topic.name))
         };
@@ -132,7 +136,8 @@ impl ConsumerGroup {
         };
         let next = reconcile::next_assignment(member, self.assignment_epoch, &target, owned, is_free);
 
-        // A member that cannot advance must still revoke the topics that it no longer subscribes to.
+        // A member that cannot move towards its target yet must still revoke the topics that it no longer subscribes
+        // to.
         let may_have_unsubscribed = is_stale || member.state == MemberState::Unrevoked;
         let next =
             next.or_else(|| may_have_unsubscribed.then(|| reconcile::unsubscribe(member, owned, is_unsubscribed))?);
@@ -144,7 +149,7 @@ impl ConsumerGroup {
         let assignment_changed = next.assigned != member.assigned;
         let rebalance_ms = timeout_ms(member.metadata.rebalance_timeout_ms);
         if let Some(member) = self.members.get_mut(id) {
-            // The previous epoch stays valid in case this response is lost.
+            // The previous member epoch stays valid in case this response is lost.
             if member.epoch != next.epoch {
                 member.previous_epoch = member.epoch;
             }

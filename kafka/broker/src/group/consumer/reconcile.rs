@@ -32,8 +32,9 @@ pub(crate) fn next_assignment(
     let epoch = match member.state {
         MemberState::Stable if member.epoch == target_epoch => return None,
         MemberState::Unrevoked if still_owns(owned, &member.revoking) => return None,
-        // The revocation is acknowledged. That is a step with its own epoch, even if another revocation follows. After
-        // `unsubscribe`, the member may already have the target's epoch.
+        // The member has acknowledged its revocation, so its epoch increases by one, even if it must revoke more
+        // partitions next. The exception is a revocation that `unsubscribe` started, where the member may already have
+        // the target's epoch.
         MemberState::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
         MemberState::Unrevoked | MemberState::Stable | MemberState::Unreleased => member.epoch,
     };
@@ -98,7 +99,8 @@ fn compute_next_assignment(
         return NextAssignment { epoch, state: MemberState::Unrevoked, assigned, revoking };
     }
 
-    // The member takes what is free now, and does not wait for the rest to be released.
+    // The member gets the target partitions that have no owner now. It gets the others in later heartbeats, as their
+    // owners release them.
     let mut waits = false;
     for (topic, partition) in partitions::iter(target) {
         if partitions::contains(&member.assigned, topic, partition) {

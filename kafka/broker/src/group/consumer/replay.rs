@@ -90,7 +90,8 @@ impl ConsumerGroup {
         member.revoking = partitions::collect(revoking.into_iter().map(|(partition, _)| partition));
     }
 
-    /// If two members own a partition, the later record is right: the append in which the first released it has failed.
+    /// If the log gives a partition to two members, the later record wins. This happens if the append of the record in
+    /// which the first member released the partition failed.
     fn replay_owner(&mut self, id: &MemberId, partition: (Uuid, i32), since: i32) {
         let before = self.owners.insert(partition, Owner { member: id.clone(), since });
         let Some(other) = before.filter(|owner| owner.member != *id) else { return };

@@ -31,7 +31,7 @@ pub(crate) struct Owner {
 pub(crate) struct ConsumerGroup {
     /// The group epoch, which is bumped by every change of members, subscriptions or topics.
     pub(crate) epoch: i32,
-    /// The hash of the subscribed topics when they were last checked.
+    /// The metadata hash (KIP-1101) of the subscribed topics when they were last checked.
     pub(crate) metadata_hash: i64,
     /// The group epoch that the target assignment was computed for. Invariant: at most `epoch`.
     pub(crate) assignment_epoch: i32,

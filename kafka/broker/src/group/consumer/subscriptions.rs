@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub(crate) struct Resolved {
     /// The names of the matching topics.
     pub(crate) topics: Arc<BTreeSet<Arc<str>>>,
-    /// The version of the metadata image that it was matched against.
+    /// The metadata log offset of the image that the regular expression was matched against.
     pub(crate) version: i64,
     /// When it was matched, in wall-clock milliseconds.
     pub(crate) matched_wall_ms: i64,
@@ -40,14 +40,15 @@ pub(super) fn matching_topics(
         return None;
     }
     let is_wanted = |name: &&Arc<str>| pattern.matches(name) && access.is_none_or(|it| it.topic_name(name).is_ok());
-    // Shadow topics replicate another region's internal topics, and only a failover reads them.
+    // Regular expressions never match shadow topics. Those are Ringlog's copies of another region's internal topics,
+    // which only a region failover reads.
     let names = image.topics().filter(|topic| !topic.is_shadow()).map(|topic| &topic.name);
     Some(names.filter(is_wanted).cloned().collect_set())
 }
 
 impl ConsumerGroup {
     /// Checks the regular expressions and topics again if anything may have changed. Returns whether the subscribed
-    /// topics did.
+    /// topics have changed.
     pub(super) fn refresh_topics(&mut self, step: &mut Step<'_>, subscription_changed: bool) -> bool {
         let topics_changed = self.checked_topics_version != step.cx.topics_version;
         let since_ms = step.cx.now.mono_ms.saturating_sub(self.matched_ms);
@@ -59,7 +60,8 @@ impl ConsumerGroup {
         if !(subscription_changed || topics_changed || should_rematch) {
             return false;
         }
-        // The hash alone misses a pattern that now matches a topic which another member already reads.
+        // The metadata hash covers the group's topics as a whole. It does not change if a regular expression newly
+        // matches a topic that another member already subscribes to, so changed matches are tracked separately.
         let matches_changed = should_rematch && self.match_all(step);
 
         // If the regex refresh was rate-limited, keep the old `checked_topics_version`, so that a later heartbeat

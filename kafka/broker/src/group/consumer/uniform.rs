@@ -45,7 +45,8 @@ fn homogeneous(spec: &Spec) -> Vec<PartitionSet> {
     let mut extra_slots = total % spec.members.len();
     let (mut kept, mut taken) = kept(spec);
 
-    // Trim members to the quota. The remainder goes first to members that already have more, which saves moves.
+    // Trim members to the quota. If the partitions do not divide evenly, members that already have more than the quota
+    // keep one extra partition, so that fewer partitions move.
     for own in &mut kept {
         let keeps_one_more = own.len() > quota && extra_slots > 0;
         extra_slots -= usize::from(keeps_one_more);
@@ -60,7 +61,7 @@ fn homogeneous(spec: &Spec) -> Vec<PartitionSet> {
         }
     }
 
-    // The rest is at most one partition each, for members that did not keep an extra one.
+    // The partitions that are still unassigned go, one each, to members that have no extra partition yet.
     for own in kept.iter_mut().filter(|own| own.len() == quota) {
         own.extend(free.by_ref().take(1));
     }

@@ -164,7 +164,7 @@ pub(crate) fn check_commit_epoch(
     Err(ErrorCode::StaleMemberEpoch)
 }
 
-/// Refuses a static member whose predecessor has not left.
+/// The UNRELEASED_INSTANCE_ID error, for a static member that joins while another member still has its instance id.
 pub(crate) fn unreleased_instance(id: &MemberId, instance: &InstanceId, holder: &MemberId) -> GroupError {
     let message = format!(
         "Static member {id} with instance id {instance} cannot join the group because the instance id is owned by {holder} member."

@@ -31,7 +31,7 @@ impl<'a> Step<'a> {
     /// Whether `interval_ms` have passed since the last target assignment (KIP-1263). If not, sets `Timer::Assign` for
     /// the rest.
     pub(crate) fn is_assignment_due(&mut self, assigned_wall_ms: i64, interval_ms: u64) -> bool {
-        // A clock that was set back does not hold assignments up.
+        // If the wall clock was set back to before the last assignment, the interval counts as elapsed.
         let since_ms = u64::try_from(self.cx.now.wall_ms.saturating_sub(assigned_wall_ms)).unwrap_or(u64::MAX);
         let timer = Timer::Assign(self.group.clone());
         match interval_ms.saturating_sub(since_ms) {

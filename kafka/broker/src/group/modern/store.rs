@@ -1,8 +1,9 @@
-//! Stores the records of a modern group's step, and defers its response. The response waits until those records and all
-//! earlier ones of the group are durable, so a client never sees state that a restart could lose.
+//! Stores the records of one update (`Step`) of a consumer, share or streams group, and defers its response. The
+//! response waits until those records and all earlier ones of the group are durable, so a client never sees state that
+//! a restart could lose.
 //!
-//! A failed append is not rolled back in memory: the members saw nothing of it, and retry. Instead, the next step
-//! writes a snapshot of the whole group.
+//! A failed append is not rolled back in memory: the members saw nothing of it, and retry. Instead, the group's next
+//! update writes a snapshot, which here means all records of the group.
 
 use super::{ModernGroup, Step};
 use crate::group::classic::join::JoinReply;
@@ -130,7 +131,8 @@ impl Group {
     ) {
         let GroupKind::Modern(state) = &mut self.kind else { return self.append_batches(cx, records, deferred) };
 
-        // After a failed append the log is behind. The snapshot supersedes this step's values, but not its tombstones.
+        // After a failed append the log lacks part of the group's state, so write all of the group's records again.
+        // They replace the records of this update, except for its tombstones, which are still needed.
         if std::mem::take(&mut state.persistence().needs_snapshot) {
             records.retain(|record| record.value.is_none());
             records.extend(state.missed_tombstones(&self.id));

@@ -28,7 +28,7 @@ impl<C> Cluster<C> {
         member.map_or((-1, Vec::new()), |it| it.controllers(image, listener))
     }
 
-    /// Records that a shard has applied the image with this version.
+    /// Records that a shard has applied the metadata log up to this offset.
     pub(in crate::serve) fn shard_applied(&mut self, shard: ShardId, version: i64) {
         if let Some(membership) = &mut self.membership {
             membership.shard_applied(shard, version);
@@ -119,7 +119,7 @@ impl<S: Storage> Broker<S> {
     pub(in crate::serve) fn store_for_next_start(&mut self) {
         self.effects.extend(self.cluster.replica_check.checkpoint(&mut self.partitions).map(Effect::Cluster));
 
-        // Without peers, a snapshot is the only other copy of what the log holds.
+        // On a single node, store a snapshot, because it is the only second copy of the metadata in the log.
         if let Some(membership) =
             self.cluster.membership.as_ref().filter(|it| !it.is_leaving() || !self.image.has_peers())
         {
@@ -173,8 +173,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Checks the node's health, publishes the committed metadata and sends heartbeats. Each step can end the
-    /// membership.
+    /// Checks the node's health, publishes the committed metadata and sends heartbeats. Each step can fail fatally,
+    /// after which the node has left the quorum.
     pub(super) fn drive_membership(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         let Some(membership) = &mut self.cluster.membership else { return };
         let health = if self.cluster.is_shutdown_complete {

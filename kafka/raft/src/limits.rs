@@ -25,7 +25,7 @@ pub const DISK_QUEUE_MAX: usize = 4096;
 pub const WAIT_MS_MAX: u64 = 120_000;
 /// An alarm is not repeated within this time.
 pub const ALARM_INTERVAL_MS: u64 = 60_000;
-/// The maximum number of distinct alarms that are raised within one rate-limiting period.
+/// The maximum number of distinct alarms that are raised within `ALARM_INTERVAL_MS`.
 pub const ALARMS_MAX: usize = 16;
 
 // The largest voter set fits into one batch.

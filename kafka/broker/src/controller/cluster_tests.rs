@@ -289,10 +289,10 @@ fn a_hanging_disk_is_fenced_only_once_it_is_far_slower_than_the_others() {
 
 #[test]
 fn sessions_last_longer_only_while_the_controller_is_overloaded() {
-    let expiry_ms = |disk_slack_ms, first_check_ms: u64| {
+    let expiry_ms = |timeout_extension_ms, first_check_ms: u64| {
         let mut sessions = Cluster::new().sessions;
         (first_check_ms..10_000).step_by(50).find(|now_ms| {
-            sessions.extend_for_overload(disk_slack_ms, *now_ms);
+            sessions.extend_for_overload(timeout_extension_ms, *now_ms);
             !sessions.expire(*now_ms).is_empty()
         })
     };

@@ -61,7 +61,7 @@ pub enum ControllerOutput {
     /// This image is now committed. Call [`Controller::applied`] for each shard that the controller was created with.
     /// The broker only acknowledges it, because its shards get their images from the quorum's commits.
     Publish(Arc<MetadataImage>),
-    /// The change is durable and every shard has applied it, or it has failed and was rolled back.
+    /// The change is committed and every shard has applied it, or it has failed and was rolled back.
     Done {
         /// The change.
         ticket: ChangeTicket,
@@ -70,7 +70,7 @@ pub enum ControllerOutput {
     },
 }
 
-/// A change that is not durable yet.
+/// A change that is not committed yet.
 #[derive(Clone, Debug)]
 struct Staged {
     ticket: ChangeTicket,
@@ -99,11 +99,11 @@ pub struct Controller {
     random: Random,
     next_ticket: u64,
     unclean_elections: u64,
-    /// The metadata with all staged changes. It is never older than `durable`.
+    /// The metadata with all staged changes. It is never older than `committed`.
     newest: Arc<MetadataImage>,
-    /// The metadata with all durable changes. This is the image that was published last.
-    durable: Arc<MetadataImage>,
-    /// The changes that are staged but not durable, oldest first. The last one's image is `newest`. Only one append is
+    /// The metadata with all committed changes. This is the image that was published last.
+    committed: Arc<MetadataImage>,
+    /// The changes that are staged but not committed, oldest first. The last one's image is `newest`. Only one append is
     /// in flight at a time.
     in_flight: VecDeque<Staged>,
     /// The changes that are published but not yet applied by every shard, each with the metadata log offset of its
@@ -127,7 +127,7 @@ impl Controller {
             next_ticket: 0,
             unclean_elections: 0,
             newest: Arc::clone(&image),
-            durable: image,
+            committed: image,
             in_flight: VecDeque::new(),
             published: VecDeque::new(),
             applied: vec![0; usize::from(shards)],
@@ -137,7 +137,7 @@ impl Controller {
 
     /// Publishes the image, and registers the broker of a single node.
     pub(crate) fn start_without_quorum(&mut self) {
-        self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));
+        self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.committed)));
         let mut plan = self.plan();
         if self.newest.cluster_id().is_none() {
             plan.assign_cluster_id(&mut || self.random.draw());
@@ -148,16 +148,16 @@ impl Controller {
 
     /// Adopts the committed image, unless a change is in flight. The controller's own image would otherwise fall behind
     /// the log, to which the quorum also appends control records.
-    pub fn follow(&mut self, committed: &MetadataImage) {
+    pub fn adopt_committed_image(&mut self, committed: &MetadataImage) {
         // An image at the same offset is adopted too, because only the image that is built from the log forgets the ids
         // of deleted topics.
-        if self.in_flight.is_empty() && committed.version() >= self.durable.version() {
-            self.durable = Arc::new(committed.clone());
-            self.newest = Arc::clone(&self.durable);
+        if self.in_flight.is_empty() && committed.version() >= self.committed.version() {
+            self.committed = Arc::new(committed.clone());
+            self.newest = Arc::clone(&self.committed);
         }
     }
 
-    /// The newest metadata, including changes that are not durable yet. The next change is validated against it.
+    /// The newest metadata, including changes that are not committed yet. The next change is validated against it.
     pub fn newest(&self) -> &Arc<MetadataImage> {
         &self.newest
     }
@@ -230,15 +230,15 @@ impl Controller {
                 for staged in self.in_flight.drain(..=last) {
                     self.published.push_back((staged.image.version(), staged.ticket));
                     self.unclean_elections += staged.unclean_elections;
-                    self.durable = staged.image;
+                    self.committed = staged.image;
                 }
-                self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.durable)));
+                self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.committed)));
                 self.append_next();
             }
             Err(code) => {
                 let failed = self.in_flight.drain(..).map(|staged| staged.ticket);
                 self.outputs.extend(failed.map(|ticket| ControllerOutput::Done { ticket, result: Err(code) }));
-                self.newest = Arc::clone(&self.durable);
+                self.newest = Arc::clone(&self.committed);
             }
         }
     }
@@ -258,7 +258,7 @@ impl Controller {
     /// deletion is replayed, no directory is found, and the id is forgotten again.
     pub fn forget_deleted(&mut self, gone: &BTreeSet<Uuid>) {
         let staged = self.in_flight.iter_mut().map(|staged| &mut staged.image);
-        for image in staged.chain([&mut self.newest, &mut self.durable]) {
+        for image in staged.chain([&mut self.newest, &mut self.committed]) {
             Arc::make_mut(image).forget_deleted(gone);
         }
     }

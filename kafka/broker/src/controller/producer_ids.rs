@@ -31,7 +31,7 @@ impl Block {
     }
 }
 
-/// Reserves the next block and returns its first id. It may be used once the plan is durable.
+/// Reserves the next block and returns its first id. It may be used once the plan is committed.
 pub fn reserve(plan: &mut Plan) -> i64 {
     let first = plan.image().next_producer_id();
     plan.push(record::producer_ids(first + PRODUCER_IDS_PER_BLOCK));

@@ -148,9 +148,9 @@ impl Sessions {
     /// Lengthens all sessions while this node's disk is slow or its checks run late. Call it before each check.
     ///
     /// Overload is rarely confined to one node, and fencing a broker that is merely late adds to it.
-    pub(crate) fn extend_for_overload(&mut self, disk_slack_ms: u64, now_ms: u64) {
+    pub(crate) fn extend_for_overload(&mut self, timeout_extension_ms: u64, now_ms: u64) {
         let decayed_ms = self.grace_ms.saturating_sub(now_ms.saturating_sub(self.checked_ms) / 2);
-        self.grace_ms = decayed_ms.max(disk_slack_ms).max(8 * self.stalled_ms(now_ms)).min(SESSION_GRACE_MS_MAX);
+        self.grace_ms = decayed_ms.max(timeout_extension_ms).max(8 * self.stalled_ms(now_ms)).min(SESSION_GRACE_MS_MAX);
     }
 
     /// When [`Sessions::expire`] is due.

@@ -105,7 +105,7 @@ fn deleted_topics_are_forgotten_with_the_log() {
 
     let mut committed = MetadataImage::clone(controller.newest());
     committed.forget_deleted(controller.newest().deleted());
-    controller.follow(&committed);
+    controller.adopt_committed_image(&committed);
     assert!(controller.newest().deleted().is_empty());
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct GroupCoordinator {
     pub(super) topics_deleted_during_load: HashMap<i32, BTreeSet<Arc<str>>>,
     /// The pending transactional offsets, which wait for a transaction marker, by partition of `__consumer_offsets` and
     /// producer id.
-    pub(super) staged: HashMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
+    pub(super) pending_transactional_offsets: HashMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
     /// The settings, clock, metadata and memory pools, and the outputs, timers and appends in flight.
     pub(super) cx: GroupContext,
     /// Heartbeats whose responses are held until there is something to report.
@@ -67,7 +67,7 @@ impl GroupCoordinator {
             partitions: BTreeMap::new(),
             partition_count: 0,
             topics_deleted_during_load: HashMap::new(),
-            staged: HashMap::new(),
+            pending_transactional_offsets: HashMap::new(),
             cx,
             holds: Holds::default(),
             share_changes: Changes::default(),
@@ -208,14 +208,16 @@ impl GroupCoordinator {
             }
             Continuation::Commit { ticket, written, reply, producer_id, .. } => {
                 if let (Some(producer_id), Some(partition), Ok(())) = (producer_id, self.partition_of(&id), result) {
-                    written.iter().for_each(|it| self.note_staged(partition, producer_id, &id, &it.at));
+                    written.iter().for_each(|it| self.note_pending_offset(partition, producer_id, &id, &it.at));
                 }
 
                 // A transactional commit waits for transaction verification (KIP-890). If its topic was deleted
                 // meanwhile, the tombstones for that topic's offsets precede the commit in the log, so its offsets need
                 // tombstones of their own.
-                let staged = written.iter().filter(|_| producer_id.is_some() && result.is_ok()).map(|it| &it.at);
-                let orphans: Vec<_> = staged.filter(|at| self.cx.image.topic(&at.topic).is_none()).cloned().collect();
+                let pending_offsets =
+                    written.iter().filter(|_| producer_id.is_some() && result.is_ok()).map(|it| &it.at);
+                let orphans: Vec<_> =
+                    pending_offsets.filter(|at| self.cx.image.topic(&at.topic).is_none()).cloned().collect();
                 if let Some(group) = self.find_incarnation(&id, incarnation) {
                     group.on_committed(written, producer_id, result);
                 }

@@ -92,7 +92,7 @@ impl GroupCoordinator {
     /// Fails with COORDINATOR_LOAD_IN_PROGRESS while any partition is loading, because the list would be incomplete.
     pub(crate) fn list(&self, states: &[&str], types: &[&str]) -> Result<Vec<ListedGroup>, ErrorCode> {
         self.partitions.values().try_for_each(|load| load.check())?;
-        // A streams group's state is listed as NotReady, but Kafka's ListGroups filter spells that state differently.
+        // Kafka lists a streams group's state as `NotReady`, but its ListGroups filter calls that state `not_ready`.
         let states: Vec<&str> =
             states.iter().map(|it| if it.eq_ignore_ascii_case("not_ready") { "NotReady" } else { it }).collect();
         let wants =

@@ -94,7 +94,7 @@ impl GroupCoordinator {
         self.cx.now = now;
         self.partitions.remove(&partition);
         self.topics_deleted_during_load.remove(&partition);
-        self.staged.retain(|(of, _), _| *of != partition);
+        self.pending_transactional_offsets.retain(|(of, _), _| *of != partition);
         let gone = self.groups.extract_if(|_, group| group.partition == partition);
         for (id, group) in gone.collect::<Vec<_>>() {
             self.holds.mark_changed(&id);

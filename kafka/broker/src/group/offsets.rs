@@ -52,32 +52,34 @@ struct Slot {
     /// The number of commits in flight.
     writing: u32,
     /// How many of those are transactional.
-    staging: u32,
+    writing_transactional: u32,
     /// Transactional offsets that are durable but have no marker yet, by producer id, oldest first. All are newer than
     /// `durable`.
-    staged: Vec<(i64, Committed)>,
+    pending_transactional: Vec<(i64, Committed)>,
 }
 
 impl Slot {
     fn is_empty(&self) -> bool {
-        self.writing == 0 && self.durable.is_none() && self.staged.is_empty()
+        self.writing == 0 && self.durable.is_none() && self.pending_transactional.is_empty()
     }
 
     fn replace(&mut self, committed: Committed) {
         self.durable = Some(committed);
+        // The later record wins, so this offset supersedes the pending ("staged") transactional ones.
         if !marks::injected_bug!("coordinator: let a staged offset win by its marker") {
-            self.staged.clear();
+            self.pending_transactional.clear();
         }
     }
 
-    fn stage(&mut self, producer_id: i64, committed: Committed) {
-        self.staged.retain(|(of, _)| *of != producer_id);
-        self.staged.push((producer_id, committed));
+    fn add_pending_transactional(&mut self, producer_id: i64, committed: Committed) {
+        self.pending_transactional.retain(|(of, _)| *of != producer_id);
+        self.pending_transactional.push((producer_id, committed));
     }
 
     fn bytes(&self, offset_bytes: usize) -> usize {
-        let staged = self.staged.iter().map(|(_, committed)| OFFSET_BYTES + committed.extra_bytes());
-        offset_bytes + self.durable.as_ref().map_or(0, Committed::extra_bytes) + staged.sum::<usize>()
+        let pending_transactional =
+            self.pending_transactional.iter().map(|(_, committed)| OFFSET_BYTES + committed.extra_bytes());
+        offset_bytes + self.durable.as_ref().map_or(0, Committed::extra_bytes) + pending_transactional.sum::<usize>()
     }
 }
 
@@ -128,7 +130,7 @@ impl Offsets {
             }
 
             let is_in_takeover_grace =
-                |slot: &Slot| producer_id.is_some_and(|id| slot.staged.iter().any(|(of, _)| *of != id));
+                |slot: &Slot| producer_id.is_some_and(|id| slot.pending_transactional.iter().any(|(of, _)| *of != id));
             bytes += match slots.and_then(|slots| slots.get(&at.partition)).filter(|slot| !is_in_takeover_grace(slot)) {
                 Some(slot) => {
                     committed.extra_bytes().saturating_sub(slot.durable.as_ref().map_or(0, Committed::extra_bytes))
@@ -174,7 +176,9 @@ impl Offsets {
     /// commit in flight.
     pub(crate) fn settled_if(&self, mut condition: impl FnMut(&Arc<str>, &Committed) -> bool) -> Vec<TopicPartition> {
         self.keys_if(|topic, slot| {
-            slot.writing == 0 && slot.staged.is_empty() && slot.durable.as_ref().is_some_and(|c| condition(topic, c))
+            slot.writing == 0
+                && slot.pending_transactional.is_empty()
+                && slot.durable.as_ref().is_some_and(|c| condition(topic, c))
         })
     }
 
@@ -189,14 +193,14 @@ impl Offsets {
 
     /// The partitions with a transactional offset that is pending or being written.
     pub(crate) fn unstable(&self) -> Vec<TopicPartition> {
-        self.keys_if(|_, slot| slot.staging > 0 || !slot.staged.is_empty())
+        self.keys_if(|_, slot| slot.writing_transactional > 0 || !slot.pending_transactional.is_empty())
     }
 
     /// Counts a commit as in flight. `producer_id` is set if it is transactional.
     pub(crate) fn begin(&mut self, at: &TopicPartition, producer_id: Option<i64>) {
         self.update(at, |slot| {
             slot.writing += 1;
-            slot.staging += u32::from(producer_id.is_some());
+            slot.writing_transactional += u32::from(producer_id.is_some());
         });
     }
 
@@ -207,9 +211,9 @@ impl Offsets {
         }
         self.update(&at, |slot| {
             slot.writing = slot.writing.saturating_sub(1);
-            slot.staging = slot.staging.saturating_sub(producer_id.is_some().into());
+            slot.writing_transactional = slot.writing_transactional.saturating_sub(producer_id.is_some().into());
             match (committed, producer_id) {
-                (Some(committed), Some(producer_id)) => slot.stage(producer_id, committed),
+                (Some(committed), Some(producer_id)) => slot.add_pending_transactional(producer_id, committed),
                 (Some(committed), None) => slot.replace(committed),
                 (None, _) => {}
             }
@@ -222,25 +226,25 @@ impl Offsets {
     }
 
     /// Adds a pending transactional offset that was replayed from the log.
-    pub(crate) fn stage(&mut self, at: TopicPartition, producer_id: i64, committed: Committed) {
-        self.update(&at, |slot| slot.stage(producer_id, committed));
+    pub(crate) fn add_pending_transactional(&mut self, at: TopicPartition, producer_id: i64, committed: Committed) {
+        self.update(&at, |slot| slot.add_pending_transactional(producer_id, committed));
     }
 
     /// Applies the producer's transaction marker.
     pub(crate) fn end_transaction(&mut self, at: &TopicPartition, producer_id: i64, is_commit: bool) {
         self.update(at, |slot| {
-            let Some(place) = slot.staged.iter().position(|(of, _)| *of == producer_id) else { return };
-            let (_, committed) = slot.staged.remove(place);
+            let Some(place) = slot.pending_transactional.iter().position(|(of, _)| *of == producer_id) else { return };
+            let (_, committed) = slot.pending_transactional.remove(place);
             if is_commit || marks::injected_bug!("coordinator: count the offsets of an aborted transaction") {
                 slot.durable = Some(committed);
-                slot.staged.drain(..place);
+                slot.pending_transactional.drain(..place);
             }
         });
     }
 
     /// Applies a durable tombstone. Commits in flight come after it in the log, so they stay counted.
     pub(crate) fn delete(&mut self, at: &TopicPartition) {
-        self.update(at, |slot| (slot.durable, slot.staged) = (None, Vec::new()));
+        self.update(at, |slot| (slot.durable, slot.pending_transactional) = (None, Vec::new()));
     }
 
     /// Merges in the offsets of an earlier group with the same id, whose deletion has failed. This group's own are
@@ -251,7 +255,7 @@ impl Offsets {
                 self.update(&TopicPartition { topic: Arc::clone(&topic), partition }, |own| {
                     if own.durable.is_none() {
                         own.durable = slot.durable;
-                        own.staged.splice(..0, slot.staged);
+                        own.pending_transactional.splice(..0, slot.pending_transactional);
                     }
                 });
             }
@@ -269,7 +273,7 @@ impl Offsets {
         let slot = slots.entry(at.partition).or_default();
         bytes -= bytes_of(slot);
         change(slot);
-        slot.staged.shrink_to_fit();
+        slot.pending_transactional.shrink_to_fit();
         bytes += bytes_of(slot);
 
         if slot.is_empty() {

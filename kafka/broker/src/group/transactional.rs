@@ -19,19 +19,31 @@ pub(crate) struct InTransaction {
 
 impl GroupCoordinator {
     /// Records that the producer's next marker in this partition of `__consumer_offsets` applies to this offset.
-    pub(super) fn note_staged(&mut self, partition: i32, producer_id: i64, group: &GroupId, at: &TopicPartition) {
-        self.staged.entry((partition, producer_id)).or_default().entry(group.clone()).or_default().insert(at.clone());
+    pub(super) fn note_pending_offset(
+        &mut self,
+        partition: i32,
+        producer_id: i64,
+        group: &GroupId,
+        at: &TopicPartition,
+    ) {
+        self.pending_transactional_offsets
+            .entry((partition, producer_id))
+            .or_default()
+            .entry(group.clone())
+            .or_default()
+            .insert(at.clone());
     }
 
     /// Applies a producer's COMMIT or ABORT marker, once it is durable, to that producer's pending transactional
     /// offsets.
     pub(crate) fn end_transaction(&mut self, partition: i32, producer_id: i64, is_commit: bool) {
-        for (id, staged) in self.staged.remove(&(partition, producer_id)).unwrap_or_default() {
+        for (id, partitions) in self.pending_transactional_offsets.remove(&(partition, producer_id)).unwrap_or_default()
+        {
             // A group that is being deleted needs the marker too, because it is restored if the deletion fails.
             for group in
                 self.groups.get_mut(&id).into_iter().chain(self.deleting.values_mut().filter(|group| group.id == id))
             {
-                staged.iter().for_each(|at| group.offsets.end_transaction(at, producer_id, is_commit));
+                partitions.iter().for_each(|at| group.offsets.end_transaction(at, producer_id, is_commit));
             }
         }
     }

@@ -259,8 +259,9 @@ fn lists_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
         && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))
 }
 
-/// Whether only the level of `ringlog.version` keeps the controller from electing a leader for a partition with an
-/// empty ISR by comparing its replicas' logs. A cluster that was migrated from Kafka keeps Kafka's feature levels.
+/// Whether all brokers report their logs, but eligible leader replicas (KIP-966) are disabled. Only that feature level
+/// then keeps the controller from electing partition leaders by comparing logs. A cluster that was migrated from Kafka
+/// keeps the feature levels that it had.
 fn lacks_log_comparison(image: &MetadataImage) -> bool {
     !image.has_elr() && image.brokers().len() > 1 && image.brokers().into_iter().all(|id| image.sends_reports(id))
 }

@@ -1,6 +1,10 @@
 //! A node's cluster membership, which runs on shard 0: its replica in the metadata [`quorum`], its registration and
 //! [`heartbeats`], and the [`probes`] of its disks and of its connections to other brokers. A *shard* is one of the
 //! broker's event loop threads, and owns a subset of the partitions.
+//!
+//! An image's `version()` is the offset up to which it reflects the metadata log. Its `metadata_version()` is the level
+//! of Kafka's `metadata.version` feature. `marks::reached!` is a coverage marker for the simulator, and
+//! `marks::injected_bug!` is false outside the simulator.
 
 mod balancing;
 mod clock;
@@ -164,8 +168,8 @@ impl Membership {
         self.applied.iter().copied().min().unwrap_or(0)
     }
 
-    pub(crate) fn shard_applied(&mut self, shard: ShardId, version: i64) {
-        self.applied[usize::from(shard.0)] = version;
+    pub(crate) fn shard_applied(&mut self, shard: ShardId, offset: i64) {
+        self.applied[usize::from(shard.0)] = offset;
     }
 
     /// Handles the inputs that concern the metadata log and shutdown.

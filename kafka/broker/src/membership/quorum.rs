@@ -221,7 +221,7 @@ impl Membership {
         if let Some((ticket, _)) = self.uncommitted.take_if(|(_, end)| *end <= offset) {
             controller.appended(ticket, Ok(()));
         }
-        controller.follow(self.replica.image());
+        controller.adopt_committed_image(self.replica.image());
     }
 
     /// Executes the quorum's effects until it reaches one that the caller must handle, such as a commit or a leader

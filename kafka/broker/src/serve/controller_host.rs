@@ -110,7 +110,7 @@ impl<C: Chunk> ControllerHost<C> {
     }
 
     /// The change that a response must wait for. A request that changed nothing has still read uncommitted metadata, so
-    /// it waits for the earlier changes, as in Kafka: a topic that "already exists" may not be durable yet.
+    /// it waits for the earlier changes, as in Kafka: a topic that "already exists" may not be committed yet.
     fn awaited_change(&mut self, own_ticket: Option<ChangeTicket>) -> Option<ChangeTicket> {
         let ticket = own_ticket.or_else(|| self.controller()?.last_unfinished());
         ticket.filter(|_| !marks::injected_bug!("broker: acknowledge a change before it is durable"))

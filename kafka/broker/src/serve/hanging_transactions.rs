@@ -52,7 +52,7 @@ impl HangingTransactions {
             return None;
         }
         let producer_ids = self.suspects.iter().map(|(_, producer_id, _)| *producer_id).collect();
-        let filter = Filter { producer_ids, metadata_version: image.version(), ..Filter::default() };
+        let filter = Filter { producer_ids, metadata_offset: image.version(), ..Filter::default() };
         Some((std::mem::take(&mut self.suspects), TxnOperation::List(Arc::new(filter))))
     }
 

@@ -46,7 +46,7 @@ pub(crate) struct Filter {
     pub(crate) pattern: Option<Pattern>,
     /// A shard that has not applied the metadata log up to this offset fails the operation, because it may not know all
     /// its partitions of `__transaction_state` yet.
-    pub(crate) metadata_version: i64,
+    pub(crate) metadata_offset: i64,
 }
 
 /// The result of a [`TxnOperation`].

@@ -102,13 +102,13 @@ impl TxnCoordinator {
                 // state. An error is fatal to a producer, and a successful EndTxn is final. So the unchanged state is
                 // written again, and the response waits for that record, which a deposed coordinator cannot commit. Two
                 // responses skip this leadership check: a successful AddPartitionsToTxn, because it is too frequent,
-                // and INVALID_TRANSACTION_TIMEOUT, because it does not depend on the state. The injected bug responds
-                // from cached state without the check.
+                // and INVALID_TRANSACTION_TIMEOUT, because it does not depend on the state.
                 let skips_leadership_check = matches!(response, Ok(TxnOutcome::Added))
                     || matches!(&response, Ok(TxnOutcome::Verified { missing }) if missing.is_empty())
                     || response == Err(ErrorCode::InvalidTransactionTimeout);
                 if self.settings.may_be_zombie
                     && !skips_leadership_check
+                    // The injected bug: return an error from cached state, without confirming leadership.
                     && !marks::injected_bug!("coordinator: refuse from memory")
                 {
                     self.write(id, txn.cloned());

@@ -78,7 +78,7 @@ impl Transactions {
             TxnOperation::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
                 partitions.iter().any(is_unknown)
             }
-            TxnOperation::List(filter) => image.version() < filter.metadata_version,
+            TxnOperation::List(filter) => image.version() < filter.metadata_offset,
             _ => false,
         };
         if is_behind {

@@ -82,7 +82,7 @@ impl Controller {
     /// Does a bounded amount of the balancer's work; false if none was due.
     pub(crate) fn balance(&mut self, timer: &mut Timer, retire_voter: RetireVoter<'_>) -> bool {
         if self.balancer.dormant_at == Some(self.newest.version())
-            || self.durable.version() < self.balancer.staged_version
+            || self.committed.version() < self.balancer.staged_version
             || !timer.is_due(self.balancer.tick_ms)
         {
             return false;
@@ -129,18 +129,18 @@ impl Controller {
 
     /// The status, as of the committed metadata.
     pub(crate) fn balancer_status(&self, now_ms: u64) -> Status {
-        let Inputs { job, settings, brokers } = self.balancer_inputs(&self.durable, now_ms);
+        let Inputs { job, settings, brokers } = self.balancer_inputs(&self.committed, now_ms);
         let current = Some(&self.balancer).filter(|balancer| balancer.inputs.job == job);
-        let stall = current.filter(|_| job.is_some()).and_then(|it| it.stall.cause(&self.durable, now_ms));
+        let stall = current.filter(|_| job.is_some()).and_then(|it| it.stall.cause(&self.committed, now_ms));
         let obstacle = current.and_then(|it| it.obstacle.clone().or_else(|| job.as_ref().and(it.mover.stall.clone())));
         Status {
             is_enabled: settings.is_enabled,
-            last_job: self.durable.last_job(),
+            last_job: self.committed.last_job(),
             queued: current.filter(|_| job.is_some()).and_then(|it| it.mover.queued()),
             obstacle: obstacle.or(stall),
             brokers: Vec::from_iter(brokers),
-            maintenance: self.durable.brokers_in_maintenance(),
-            decommissioned: self.durable.decommissioned_brokers(),
+            maintenance: self.committed.brokers_in_maintenance(),
+            decommissioned: self.committed.decommissioned_brokers(),
             watermarks: settings.watermarks,
             job,
         }

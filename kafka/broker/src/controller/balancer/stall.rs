@@ -96,8 +96,8 @@ impl Stall {
 impl Controller {
     /// Why the running job makes no progress, if that has lasted.
     pub(crate) fn job_stall(&self, now_ms: u64) -> Option<String> {
-        let job = self.durable.job().filter(|job| self.balancer.inputs.job.as_ref() == Some(job))?;
-        let cause = self.balancer.stall.cause(&self.durable, now_ms)?;
+        let job = self.committed.job().filter(|job| self.balancer.inputs.job.as_ref() == Some(job))?;
+        let cause = self.balancer.stall.cause(&self.committed, now_ms)?;
         Some(format!("the job `{}` is stalled: {cause}", job.task))
     }
 }

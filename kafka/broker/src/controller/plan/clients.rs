@@ -66,7 +66,7 @@ impl Plan {
 
     /// Adds the SCRAM credentials from the `bootstrap.checkpoint` file of a log directory that Kafka has formatted.
     /// Call it only for a new metadata log: that file remains, and a deleted user must not come back.
-    pub(in crate::controller) fn add_kafkas_first_users(&mut self) {
+    pub(in crate::controller) fn add_bootstrap_scram_credentials(&mut self) {
         for ((name, mechanism), credential) in self.image.settings().security.kafkas_first_users.clone() {
             self.push(credential_record(&name, mechanism, &credential));
         }

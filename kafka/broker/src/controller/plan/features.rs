@@ -58,7 +58,7 @@ impl Plan {
             if let Some(level) = self.image.first_ringlog_version() {
                 self.push_level(RINGLOG_VERSION, level);
             }
-            self.add_kafkas_first_users();
+            self.add_bootstrap_scram_credentials();
         }
     }
 

@@ -251,7 +251,7 @@ pub fn first_image(known: MetadataImage, found: &TakeOver, random: &mut impl FnM
     if found.kafka.is_some() {
         plan.take_over_all(found, None).log_and_list_topics();
     }
-    plan.add_kafkas_first_users();
+    plan.add_bootstrap_scram_credentials();
     plan.image
 }
 

@@ -129,6 +129,7 @@ impl ConsumerGroup {
         for partition in member.assigned_or_revoking() {
             let since = since.get(&partition).copied().unwrap_or(member.epoch);
             let other = self.owners.insert(partition, Owner { member: id.clone(), since });
+            // `cfg!(planted)` is true only in the simulator's build with injected bugs, which may break this invariant.
             assert!(other.is_none() || cfg!(planted), "partition {} of {} has one holder", partition.1, partition.0);
         }
     }

@@ -30,7 +30,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         duration_ms: Some(body.duration_filter).filter(|ms| *ms >= 0),
         producer_ids: body.producer_id_filters,
         pattern,
-        metadata_version: 0,
+        metadata_offset: 0,
     };
 
     broker.submit_txn_operations(request, [TxnOperation::List(Arc::new(filter))]);

@@ -119,7 +119,8 @@ impl<S: Storage> Broker<S> {
     pub(in crate::serve) fn store_for_next_start(&mut self) {
         self.effects.extend(self.cluster.replica_check.checkpoint(&mut self.partitions).map(Effect::Cluster));
 
-        // On a single node, store a snapshot, because it is the only second copy of the metadata in the log.
+        // A node that is leaving the quorum stores no snapshot, unless it is a single node: there, a snapshot is the
+        // only backup of the metadata in the log.
         if let Some(membership) =
             self.cluster.membership.as_ref().filter(|it| !it.is_leaving() || !self.image.has_peers())
         {

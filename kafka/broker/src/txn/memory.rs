@@ -9,9 +9,11 @@ use protocol::ErrorCode;
 impl TxnCoordinator {
     /// Refuses a request for an unknown id that does not fit.
     ///
-    /// Memory is freed only when transactional ids expire, which takes days, so the producer must fail rather than
-    /// retry. That limits the choice of error code: InitProducerId has no error message, and librdkafka retries every
-    /// code that is not about authorization, fencing or the timeout (`rd_kafka_idemp_check_error`).
+    /// If transactional ids have used up the memory, it stays full until they expire, which takes days. InitProducerId
+    /// then fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, so that the producer stops at once: the response has no
+    /// error message, and librdkafka retries every code that is not about authorization, fencing or the timeout
+    /// (`rd_kafka_idemp_check_error`). If open transactions use the memory, the error is the retriable
+    /// COORDINATOR_NOT_AVAILABLE.
     pub(super) fn admit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
         let bytes = ID_BYTES + id.len() + self.memory.max() / PARTITION_MEMORY_DIVISOR;
         // An oversized id must also fit the separate memory budget for such names.

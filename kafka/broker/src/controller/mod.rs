@@ -103,8 +103,8 @@ pub struct Controller {
     newest: Arc<MetadataImage>,
     /// The metadata with all committed changes. This is the image that was published last.
     committed: Arc<MetadataImage>,
-    /// The changes that are staged but not committed, oldest first. The last one's image is `newest`. Only one append is
-    /// in flight at a time.
+    /// The changes that are staged but not committed, oldest first. The last one's image is `newest`. Only one append
+    /// is in flight at a time.
     in_flight: VecDeque<Staged>,
     /// The changes that are published but not yet applied by every shard, each with the metadata log offset of its
     /// image.

@@ -31,7 +31,7 @@ pub(crate) struct Owner {
 pub(crate) struct ConsumerGroup {
     /// The group epoch, which is bumped by every change of members, subscriptions or topics.
     pub(crate) epoch: i32,
-    /// The hash of the subscribed topics when they were last checked.
+    /// The metadata hash (KIP-1101) of the subscribed topics when they were last checked.
     pub(crate) metadata_hash: i64,
     /// The group epoch that the target assignment was computed for. Invariant: at most `epoch`.
     pub(crate) assignment_epoch: i32,
@@ -129,6 +129,7 @@ impl ConsumerGroup {
         for partition in member.assigned_or_revoking() {
             let since = since.get(&partition).copied().unwrap_or(member.epoch);
             let other = self.owners.insert(partition, Owner { member: id.clone(), since });
+            // `cfg!(planted)` is true only in the simulator's build with injected bugs, which may break this invariant.
             assert!(other.is_none() || cfg!(planted), "partition {} of {} has one holder", partition.1, partition.0);
         }
     }

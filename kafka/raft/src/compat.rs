@@ -40,11 +40,11 @@ impl Quorum {
         self.resume_candidacy(now);
     }
 
-    /// An alias of [`Self::unreplicated_committed_end`].
+    /// An alias of [`Self::unfetched_committed_end`].
     #[doc(hidden)]
-    #[deprecated(note = "use `unreplicated_committed_end`")]
+    #[deprecated(note = "use `unfetched_committed_end`")]
     pub fn missing_end(&self) -> Option<OffsetAndEpoch> {
-        self.unreplicated_committed_end()
+        self.unfetched_committed_end()
     }
 
     /// An alias of [`Self::is_leader_missing_committed`].

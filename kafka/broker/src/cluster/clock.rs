@@ -93,10 +93,10 @@ impl ClockWatch {
     /// The clock reading for the next heartbeat. Without a majority it is unknown whose clock is wrong, so no
     /// leadership moves.
     pub(crate) fn reading(&self, system: Now) -> Reading {
-        let is_outvoted = self.health.is_skewed
+        let has_clock_skew = self.health.is_skewed
             && matches!(self.verdict, Some((Verdict::Agreed { .. }, _)))
             && self.ahead_ms(system).is_some_and(|ms| ms.unsigned_abs() > CLOCK_TOLERANCE_MS / 2);
-        Reading { system, is_outvoted }
+        Reading { system, has_clock_skew }
     }
 
     /// How far the system clock is ahead of the cluster's time.
@@ -150,7 +150,7 @@ mod tests {
                 let true_ms = START_MS + self.now_ms.cast_signed();
                 let system = Now { mono_ms: self.now_ms, wall_ms: true_ms + ahead_ms };
                 self.watch.handle_verdict(verdict(true_ms), self.now_ms, self.now_ms);
-                result = (self.watch.review(system).is_skewed, self.watch.reading(system).is_outvoted);
+                result = (self.watch.review(system).is_skewed, self.watch.reading(system).has_clock_skew);
             }
             result
         }

@@ -4,6 +4,13 @@ use crate::controller::Controller;
 use crate::metadata::{CoordinatorType, MetadataImage, PartitionImage};
 
 impl Controller {
+    /// An alias of [`Self::adopt_committed_image`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `adopt_committed_image`")]
+    pub fn follow(&mut self, committed: &crate::metadata::MetadataImage) {
+        self.adopt_committed_image(committed);
+    }
+
     /// Publishes the image, and registers the broker of a single node.
     #[doc(hidden)]
     #[deprecated(note = "a controller is activated when its node is elected")]

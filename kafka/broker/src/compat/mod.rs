@@ -25,15 +25,6 @@ impl<S: Storage> crate::Broker<S> {
     }
 }
 
-impl crate::controller::Controller {
-    /// An alias of [`Self::adopt_committed_image`].
-    #[doc(hidden)]
-    #[deprecated(note = "use `adopt_committed_image`")]
-    pub fn follow(&mut self, committed: &crate::metadata::MetadataImage) {
-        self.adopt_committed_image(committed);
-    }
-}
-
 pub(crate) mod in_log_dirs {
     pub use crate::log_dirs::{PartitionFilter as Wanted, PreferredLogDir as DirWish};
 }

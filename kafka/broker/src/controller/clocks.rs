@@ -4,7 +4,7 @@
 //! Both directions are a [tagged field](protocol::internal::tags) of BrokerHeartbeat, big-endian; further bytes are ignored:
 //!
 //! ```text
-//! request:  system time i64 | monotonic time i64 | is outvoted i8
+//! request:  system time i64 | monotonic time i64 | has clock skew i8
 //! response: the request's monotonic time i64 | verdict i8 | cluster time i64
 //! ```
 
@@ -27,7 +27,7 @@ const RESPONSE_FIXED_BYTES: usize = 9;
 pub(crate) struct Reading {
     pub(crate) system: Now,
     /// A majority has disagreed with it for some seconds, so other brokers should lead.
-    pub(crate) is_outvoted: bool,
+    pub(crate) has_clock_skew: bool,
 }
 
 /// The result of comparing the clocks.
@@ -85,20 +85,21 @@ impl Clocks {
     }
 
     /// The brokers that lead only where no other replica can.
-    pub(crate) fn outvoted(&self) -> impl Iterator<Item = i32> {
-        self.0.keys().copied().filter(|id| self.is_outvoted(*id))
+    pub(crate) fn nodes_with_clock_skew(&self) -> impl Iterator<Item = i32> {
+        self.0.keys().copied().filter(|id| self.has_clock_skew(*id))
     }
 
-    pub(crate) fn is_outvoted(&self, node: i32) -> bool {
-        matches!(self.0.get(&node), Some((Some(Reading { is_outvoted: true, .. }), _)))
+    pub(crate) fn has_clock_skew(&self, node: i32) -> bool {
+        matches!(self.0.get(&node), Some((Some(Reading { has_clock_skew: true, .. }), _)))
     }
 }
 
 impl Reading {
     /// Adds it to the encoded body of a heartbeat.
     pub(crate) fn append_to(self, body: &mut Vec<u8>) {
-        let Reading { system, is_outvoted } = self;
-        let field: [&[u8]; 3] = [&system.wall_ms.to_be_bytes(), &system.mono_ms.to_be_bytes(), &[is_outvoted.into()]];
+        let Reading { system, has_clock_skew } = self;
+        let field: [&[u8]; 3] =
+            [&system.wall_ms.to_be_bytes(), &system.mono_ms.to_be_bytes(), &[has_clock_skew.into()]];
         tags::append(tags::CLOCK_READING, body, FIXED_BYTES, &field.concat());
     }
 
@@ -106,7 +107,7 @@ impl Reading {
     pub(crate) fn decode(body: &mut Reader<'_>) -> Result<Option<Reading>, DecodeError> {
         let Some(mut field) = tags::find(tags::CLOCK_READING, body, FIXED_BYTES)? else { return Ok(None) };
         let system = Now { wall_ms: field.i64()?, mono_ms: field.i64()?.cast_unsigned() };
-        Ok(Some(Reading { system, is_outvoted: field.bool()? }))
+        Ok(Some(Reading { system, has_clock_skew: field.bool()? }))
     }
 }
 
@@ -150,7 +151,7 @@ mod tests {
     const DAY_MS: i64 = 86_400_000;
 
     fn reading(wall_ms: i64) -> Reading {
-        Reading { system: Now { mono_ms: 7, wall_ms }, is_outvoted: false }
+        Reading { system: Now { mono_ms: 7, wall_ms }, has_clock_skew: false }
     }
 
     fn verdict(times: &[i64]) -> Verdict {

@@ -93,7 +93,7 @@ pub struct Controller {
     /// The heartbeat sessions of a cluster's brokers.
     pub sessions: Sessions,
     pub(crate) logs: compare::LogReports,
-    pub(crate) attempts: duplicates::Attempts,
+    pub(crate) rejected_registrations: duplicates::Attempts,
     pub(crate) generations: generations::GenerationReports,
     pub(crate) balancer: balancer::Balancer,
     random: Random,
@@ -109,7 +109,7 @@ pub struct Controller {
     /// The changes that are published but not yet applied by every shard, each with the metadata log offset of its
     /// image.
     published: VecDeque<(i64, ChangeTicket)>,
-    /// The version that each shard has applied.
+    /// The metadata log offset up to which each shard has applied it.
     applied: Vec<i64>,
     outputs: VecDeque<ControllerOutput>,
 }
@@ -120,7 +120,7 @@ impl Controller {
         Self {
             sessions: Sessions::default(),
             logs: compare::LogReports::default(),
-            attempts: duplicates::Attempts::default(),
+            rejected_registrations: duplicates::Attempts::default(),
             generations: generations::GenerationReports::default(),
             balancer: balancer::Balancer::default(),
             random: Random::new(seed),
@@ -243,13 +243,13 @@ impl Controller {
         }
     }
 
-    /// Records that a shard has applied the metadata log up to the offset `version`.
-    pub fn applied(&mut self, shard: ShardId, version: i64) {
+    /// Records that a shard has applied the metadata log up to `offset`.
+    pub fn applied(&mut self, shard: ShardId, offset: i64) {
         if let Some(applied) = self.applied.get_mut(usize::from(shard.0)) {
-            *applied = version.max(*applied);
+            *applied = offset.max(*applied);
         }
         let applied_by_all = self.applied.iter().copied().min().unwrap_or_default();
-        while let Some((_, ticket)) = self.published.pop_front_if(|(version, _)| *version <= applied_by_all) {
+        while let Some((_, ticket)) = self.published.pop_front_if(|(end, _)| *end <= applied_by_all) {
             self.outputs.push_back(ControllerOutput::Done { ticket, result: Ok(()) });
         }
     }

@@ -154,7 +154,7 @@ impl Plan {
         self.placer.unhealthy = sessions.unhealthy();
         self.unreachable = self.placer.unhealthy.iter().copied().filter(|id| sessions.is_unreachable(*id)).collect();
         self.maintenance = self.image.brokers_in_maintenance();
-        self.maintenance.extend(sessions.clocks.outvoted());
+        self.maintenance.extend(sessions.clocks.nodes_with_clock_skew());
         self.placer.unhealthy.extend(&self.maintenance);
         self
     }

@@ -113,7 +113,7 @@ impl Sessions {
     /// The running brokers that new partitions avoid.
     pub(crate) fn unhealthy(&self) -> Vec<i32> {
         let is_unhealthy = |id: i32, it: &Session| {
-            it.disks.is_unwritable || it.disks.is_hanging || self.is_unreachable(id) || self.clocks.is_outvoted(id)
+            it.disks.is_unwritable || it.disks.is_hanging || self.is_unreachable(id) || self.clocks.has_clock_skew(id)
         };
         self.by_broker.iter().filter(|(id, session)| is_unhealthy(**id, session)).map(|(id, _)| *id).collect()
     }

@@ -71,7 +71,7 @@ impl Membership {
                 );
             }
             if let Some((end, witness)) =
-                self.replica.quorum.unreplicated_committed_end().zip(self.sender_checks.most_advanced_node)
+                self.replica.quorum.unfetched_committed_end().zip(self.sender_checks.most_advanced_node)
             {
                 hints = format!(
                     ". Node {witness} has committed metadata up to offset {} in epoch {}, which this node lacks, so it votes only \

@@ -197,9 +197,9 @@ impl Membership {
         expired.iter().for_each(|id| controller.generations.store(&mut plan, *id));
         controller.generations.review(&mut plan, timer.now_ms);
         plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
-        // Record the processes with a duplicate node id. `attempts` tracks their recently rejected registrations.
-        self.record_duplicates(&mut plan, &mut controller.attempts, timer.now_ms);
-        controller.attempts.expire(&mut plan, timer.now_ms);
+        // Record the processes with a duplicate node id.
+        self.record_duplicates(&mut plan, &mut controller.rejected_registrations, timer.now_ms);
+        controller.rejected_registrations.expire(&mut plan, timer.now_ms);
         timer.wake_at(controller.sessions.deadline_ms());
         if let Some(ms) = plan.image().leader_rebalance_ms(cluster.rebalance_interval_ms)
             && timer.is_due(self.rebalance_ms)

@@ -135,9 +135,9 @@ impl Membership {
 
         // Learn what the sender knows to be committed before the quorum handles the request, which may be a vote.
         self.note_committed_elsewhere(sender.committed);
-        let missing = self.replica.quorum.unreplicated_committed_end();
+        let missing = self.replica.quorum.unfetched_committed_end();
         self.replica.quorum.learn_committed(now.into(), sender.committed);
-        if self.replica.quorum.unreplicated_committed_end() > missing {
+        if self.replica.quorum.unfetched_committed_end() > missing {
             self.sender_checks.most_advanced_node = Some(id);
         }
 

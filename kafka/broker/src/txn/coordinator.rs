@@ -39,9 +39,9 @@ pub(crate) enum TxnOutput {
 #[derive(Clone, Debug)]
 pub(crate) struct Markers {
     pub(crate) id: TxnId,
-    /// A sequence number for this transaction's set of markers, called a round. It tells their results from late
+    /// A sequence number for this transaction's set of markers. It tells their results from late
     /// results for the id's earlier transactions, or from earlier coordinator epochs.
-    pub(crate) round: u64,
+    pub(crate) marker_sequence: u64,
     /// The id's partition of `__transaction_state`. Its leader epoch is the coordinator epoch.
     pub(crate) state_partition: i32,
     pub(crate) producer_id: i64,
@@ -102,7 +102,7 @@ pub(crate) struct TxnCoordinator {
     /// The deadline of each append in flight, by token, in monotonic milliseconds. An append that has timed out has
     /// none.
     pub(super) append_deadlines: BTreeMap<u64, u64>,
-    /// The last sequence number that was given to an append (its token) or to a transaction's markers (their round).
+    /// The last sequence number that was given to an append (its token) or to a transaction's markers (their sequence).
     pub(super) last_token: u64,
     pub(super) outputs: VecDeque<TxnOutput>,
 }
@@ -206,7 +206,7 @@ mod tests {
                 match output {
                     TxnOutput::Append { token, .. } => it.appended(now, token, Ok(())),
                     TxnOutput::WriteMarkers(markers) => {
-                        it.handle_marker_result(now, &id, markers.round, &topic_partition, Ok(()))
+                        it.handle_marker_result(now, &id, markers.marker_sequence, &topic_partition, Ok(()))
                     }
                     TxnOutput::RequestProducerIds => _ = it.handle_producer_id_block(now, Some(Block::starting(0))),
                     TxnOutput::OperationResult(_, response) => assert!(response.is_ok(), "{response:?}"),

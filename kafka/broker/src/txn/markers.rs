@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 /// The progress of a prepared transaction's markers.
 #[derive(Debug)]
 pub(super) struct PendingMarkers {
-    /// See [`Markers::round`].
-    round: u64,
+    /// See [`Markers::marker_sequence`].
+    marker_sequence: u64,
     /// Partitions whose marker is not known to be committed.
     pub(super) unacknowledged: BTreeSet<TopicPartition>,
     /// Those of them that have no marker in flight.
@@ -31,12 +31,12 @@ impl TxnCoordinator {
         let Some(entry) = self.entries.get_mut(id) else { return };
         let Some(prepared) = entry.replicated.as_ref().filter(|it| it.state.is_prepared()) else { return };
 
-        // Give these markers a new sequence number (`round`), so that late results of earlier markers are ignored.
+        // Give these markers a new sequence number, so that late results of earlier markers are ignored.
         self.last_token += 1;
         let unsent: Vec<_> = prepared.partitions.iter().filter(|_| should_send).cloned().collect();
         let unacknowledged = unsent.iter().cloned().collect_set();
         entry.pending_markers = Some(Box::new(PendingMarkers {
-            round: self.last_token,
+            marker_sequence: self.last_token,
             unacknowledged,
             unsent,
             backoff_ms: 0,
@@ -48,8 +48,7 @@ impl TxnCoordinator {
 
     /// Sends the markers that are not in flight, or completes the transaction if all are committed.
     pub(super) fn send_markers_or_complete(&mut self, id: &TxnId) {
-        // If another record is being written after PrepareCommit or PrepareAbort, the transaction has already been
-        // completed in memory.
+        // Return if CompleteCommit or CompleteAbort is already being written.
         let Some(entry) = self.entries.get_mut(id).filter(|entry| !entry.is_writing()) else { return };
         let (Some(prepared), Some(progress)) = (&entry.replicated, &mut entry.pending_markers) else { return };
         assert!(prepared.state.is_prepared(), "markers are sent only for a durable decision, not {:?}", prepared.state);
@@ -63,7 +62,7 @@ impl TxnCoordinator {
         }
         self.outputs.push_back(TxnOutput::WriteMarkers(Markers {
             id: id.clone(),
-            round: progress.round,
+            marker_sequence: progress.marker_sequence,
             state_partition: entry.partition,
             producer_id: prepared.producer_id,
             epoch: prepared.epoch,
@@ -79,17 +78,17 @@ impl TxnCoordinator {
         &mut self,
         now: Now,
         id: &TxnId,
-        round: u64,
+        marker_sequence: u64,
         topic_partition: &TopicPartition,
         result: Result<(), ErrorCode>,
     ) {
         self.now = now;
 
-        // Ignore a result from an earlier round, or a duplicate.
+        // Ignore a result of earlier markers, or a duplicate.
         let progress = self.entries.get_mut(id).and_then(|entry| entry.pending_markers.as_mut());
-        let Some(progress) =
-            progress.filter(|progress| progress.round == round && progress.unacknowledged.contains(topic_partition))
-        else {
+        let Some(progress) = progress.filter(|progress| {
+            progress.marker_sequence == marker_sequence && progress.unacknowledged.contains(topic_partition)
+        }) else {
             return;
         };
 

@@ -124,7 +124,7 @@ pub(crate) fn handle_markers_response(
         .flat_map(|(markers, _)| markers.partitions.iter().map(move |topic_partition| (markers, topic_partition)))
     {
         let result = result_of(codes.get(&(markers.producer_id, &*topic_partition.topic, topic_partition.partition)));
-        coordinator.handle_marker_result(now, &markers.id, markers.round, topic_partition, result);
+        coordinator.handle_marker_result(now, &markers.id, markers.marker_sequence, topic_partition, result);
     }
 }
 

@@ -109,7 +109,7 @@ impl TxnCoordinator {
                 if self.settings.may_be_zombie
                     && !skips_leadership_check
                     // The injected bug: return an error from cached state, without confirming leadership.
-                    && !marks::injected_bug!("coordinator: refuse from memory")
+                    && !marks::injected_bug!("coordinator: skip the leadership check")
                 {
                     self.write(id, txn.cloned());
                 }

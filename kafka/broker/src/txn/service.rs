@@ -118,7 +118,13 @@ impl Transactions {
                 image.topic(&topic_partition.topic).and_then(|topic| topic.partition(topic_partition.partition))
             else {
                 // The partition was deleted, so it needs no marker (KAFKA-5202).
-                self.coordinator.handle_marker_result(now, &markers.id, markers.round, topic_partition, Ok(()));
+                self.coordinator.handle_marker_result(
+                    now,
+                    &markers.id,
+                    markers.marker_sequence,
+                    topic_partition,
+                    Ok(()),
+                );
                 continue;
             };
             let leader = state.leader;
@@ -132,7 +138,7 @@ impl Transactions {
     /// which is an index into `markers.partitions`.
     pub(crate) fn await_markers(&mut self, request_id: u64, markers: Markers) {
         let outstanding = markers.partitions.len();
-        assert!(outstanding > 0, "an empty round would never complete");
+        assert!(outstanding > 0, "an empty set of markers would never complete");
         let earlier = self.local_markers.insert(request_id, (markers, outstanding));
         assert!(earlier.is_none(), "each send of markers has its own request id");
     }
@@ -142,7 +148,7 @@ impl Transactions {
     pub(crate) fn handle_marker_result(&mut self, now: Now, reply_to: ReplyTo, result: Result<(), ErrorCode>) -> bool {
         let Some((markers, outstanding)) = self.local_markers.get_mut(&reply_to.request_id) else { return false };
         let topic_partition = &markers.partitions[reply_to.slot as usize];
-        self.coordinator.handle_marker_result(now, &markers.id, markers.round, topic_partition, result);
+        self.coordinator.handle_marker_result(now, &markers.id, markers.marker_sequence, topic_partition, result);
         *outstanding -= 1;
         if *outstanding == 0 {
             self.local_markers.remove(&reply_to.request_id);

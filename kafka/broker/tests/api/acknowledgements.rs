@@ -36,7 +36,7 @@ fn acknowledgement(replica_id: i32, replica_epoch: i64, current_leader_epoch: i3
     partition.set_durable_offset(6);
     let request = FetchRequest {
         max_wait_ms: MAX_WAIT_MS,
-        replica_state: ReplicaState { replica_id, replica_epoch, ..Default::default() },
+        replica_state: ReplicaState { replica_id, replica_epoch },
         topics: vec![FetchTopic { topic_id: ID, partitions: vec![partition], ..Default::default() }],
         ..Default::default()
     };

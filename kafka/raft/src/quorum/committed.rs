@@ -36,7 +36,7 @@ impl Quorum {
 
     /// The end of the committed log as other nodes have reported it, or `None` once this replica's own log has reached
     /// it.
-    pub fn unreplicated_committed_end(&self) -> Option<OffsetAndEpoch> {
+    pub fn unfetched_committed_end(&self) -> Option<OffsetAndEpoch> {
         Some(self.known_committed_end).filter(|end| *end > self.log.end())
     }
 

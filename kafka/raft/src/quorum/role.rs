@@ -104,7 +104,7 @@ impl Quorum {
             // This replica must have refetched the records that it acknowledged and then lost.
             && self.log_end_before_loss.is_none()
             // This replica must have the records that other nodes know to be committed.
-            && self.unreplicated_committed_end().is_none()
+            && self.unfetched_committed_end().is_none()
             // After a forced recovery, the host may first install a newer log.
             && !self.is_candidacy_suspended
             // No other process may have this node's identity.

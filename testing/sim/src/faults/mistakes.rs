@@ -178,7 +178,7 @@ async fn restore_voter(me: &mut Actor) -> Checked {
     let knows_committed_offset = |scene: &Scene, id: i32| {
         let node = scene.node(id);
         let mut quorums = node.process.iter().flat_map(Process::brokers).filter_map(|it| it.quorum());
-        quorums.any(|it| it.unreplicated_committed_end().unwrap_or(it.log_end()).offset >= committed)
+        quorums.any(|it| it.unfetched_committed_end().unwrap_or(it.log_end()).offset >= committed)
     };
     let missing = "a stale voter does not learn what is committed";
     let learned =

@@ -104,7 +104,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Builds the record of an append in flight: `then` runs when the append completes, on this group and not on a
+    /// Builds the completion callback of an append: `then` runs when the append completes, on this group and not on a
     /// later group with the same id.
     pub(crate) fn pending(&self, then: Continuation) -> Pending {
         Pending { group: self.id.clone(), incarnation: self.incarnation, then }

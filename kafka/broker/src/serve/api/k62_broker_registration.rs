@@ -58,7 +58,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             format!("it belongs to the cluster {:?}", body.cluster_id),
         ))
     } else {
-        let (attempts, history) = (&mut planning.controller.attempts, history.as_ref());
+        let (attempts, history) = (&mut planning.controller.rejected_registrations, history.as_ref());
         attempts
             .check(&mut plan, sessions, &record, history, planning.now.mono_ms)
             .and_then(|()| plan.register_with_history(sessions, record, body.previous_broker_epoch, history))

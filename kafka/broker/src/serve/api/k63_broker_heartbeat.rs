@@ -63,7 +63,7 @@ fn compare_clocks<C: Chunk>(
     clocks.note(broker_id, reading, now_ms);
     let Some(reading) = reading else { return Ok(response.into()) };
 
-    if reading.is_outvoted {
+    if reading.has_clock_skew {
         plan.drain_leaders();
     }
     let verdict = clocks.compare(plan.image(), now_ms);

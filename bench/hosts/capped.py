@@ -30,7 +30,7 @@ class Workload:
     has_journal_device: bool = False
     # On a new XFS file system, with half of the cap. Two cores cannot drive so many partitions to the whole of it.
     is_on_small_xfs: bool = False
-    # The broker is killed and restarted under the cap, before the measurement.
+    # The broker is killed and restarted under the cap. The measurement is the first minute of load, without a warm-up.
     is_restarted: bool = False
 
     @property
@@ -106,7 +106,8 @@ def measure(work: Workload, shards: int, driver: str, seconds: int) -> dict[str,
         for disk in disks:
             stack.callback(cap.limit, disk, 0, 0)
         # The journal and the segments' preallocation grow for longer with more partitions.
-        with broker.producing(**load, warm_up=2 if work.partitions <= 100 else 14, seconds=seconds) as result:
+        warm_up, seconds = (0, 60) if work.is_restarted else (2 if work.partitions <= 100 else 14, seconds)
+        with broker.producing(**load, warm_up=warm_up, seconds=seconds) as result:
             before, cpu_before = cap.written(home), broker.cpu_seconds()
             time.sleep(seconds)
             after, cpu = cap.written(home), broker.cpu_seconds() - cpu_before

@@ -11,16 +11,17 @@
 //! its doorbell.
 
 mod allowances;
+mod cache_budget;
 mod release;
 mod write_backs;
 
 pub(crate) use allowances::{KeyMemory, KeyMemoryTicket, Pacer};
+pub use cache_budget::CacheBudget;
 
 use crate::io::Waker;
 use crate::log::config::LogLimits;
 use crate::log::disk::descriptors::Descriptors;
 use crate::log::disk::scheduler::DiskScheduler;
-use crate::log::read::growth::CacheBudget;
 use crate::log::sharing::{ShardIndex, lock};
 use crate::log::write::journal::Journal;
 use crate::log::write::policy::FlushPolicy;

@@ -1,54 +1,11 @@
-//! How the read caches of a process grow into free memory, beyond the share that each shard always has.
-//!
-//! The engine does not know what is free. Its host sets the limit of a [`CacheBudget`], and lowers it when memory gets
-//! short. Each shard borrows from that budget through its [`Growth`].
+//! When a shard's read cache grows beyond its own share, by borrowing from the process's [`CacheBudget`].
 
-use crate::io::Waker;
+use crate::log::device::CacheBudget;
 use crate::log::limits::{CONTENTION_MS, SLOW_MAPPING_BYTES_MIN, SLOW_MAPPING_BYTES_PER_S, SLOW_MAPPING_MS};
 use crate::shard::Io;
 use crate::time::Mono;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
-
-/// The memory that all shards together may borrow for their read caches. The limit starts at zero.
-#[derive(Default)]
-pub struct CacheBudget {
-    limit_bytes: AtomicUsize,
-    borrowed_bytes: AtomicUsize,
-    host: OnceLock<Arc<dyn Waker>>,
-}
-
-impl CacheBudget {
-    /// Sets the limit. Shards return any excess within a second.
-    pub fn set_limit(&self, bytes: usize) {
-        self.limit_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    /// What the shards have borrowed.
-    pub fn borrowed_bytes(&self) -> usize {
-        self.borrowed_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Has `host` woken whenever a shard wants memory while none is borrowed. The host may therefore stop updating the
-    /// limit for as long as [`CacheBudget::borrowed_bytes`] is zero. Only the first call has an effect.
-    pub fn wake_on_demand(&self, host: Arc<dyn Waker>) {
-        let _ = self.host.set(host);
-    }
-
-    fn limit_bytes(&self) -> usize {
-        self.limit_bytes.load(Ordering::Relaxed)
-    }
-
-    fn try_borrow(&self, bytes: usize) -> bool {
-        let add = |borrowed: usize| Some(borrowed + bytes).filter(|total| *total <= self.limit_bytes());
-        let result = self.borrowed_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
-        if let (Ok(0) | Err(0), Some(host)) = (result, self.host.get()) {
-            host.wake();
-        }
-        result.is_ok()
-    }
-}
 
 /// What one shard has borrowed, and whether it should borrow more now.
 ///
@@ -124,7 +81,7 @@ impl Growth {
         let excess = self.borrowed_bytes.saturating_sub(needed_bytes);
         if excess > 0 {
             self.borrowed_bytes -= excess;
-            self.budget.borrowed_bytes.fetch_sub(excess, Ordering::Relaxed);
+            self.budget.give_back(excess);
         }
     }
 }
@@ -156,23 +113,5 @@ mod tests {
             other_clients_at.iter().for_each(|ms| growth.note_other_client(at(*ms)));
             assert_eq!(growth.is_paused(at(now)), is_paused, "{mapping_ms} ms, {other_clients_at:?}, at {now}");
         }
-    }
-
-    #[test]
-    fn the_host_is_woken_by_the_first_demand_even_if_it_is_refused() {
-        #[derive(Default)]
-        struct Host(AtomicUsize);
-        impl Waker for Host {
-            fn wake(&self) {
-                self.0.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-        let (budget, host) = (CacheBudget::default(), Arc::new(Host::default()));
-        budget.wake_on_demand(Arc::<Host>::clone(&host));
-
-        assert!(!budget.try_borrow(10));
-        budget.set_limit(20);
-        assert_eq!([10, 10, 10].map(|bytes| budget.try_borrow(bytes)), [true, true, false]);
-        assert_eq!((host.0.load(Ordering::Relaxed), budget.borrowed_bytes()), (2, 20));
     }
 }

@@ -139,10 +139,14 @@ impl PastIndex {
                     let known_count = plan.missing.len();
                     self.sections.add_runs(&mut plan, partition, std::slice::from_ref(run));
                     // The base may be far older than the point, whose extents have replaced the run's objects since.
-                    let is_replaced =
-                        |gap: &mut Range<i64>| gap.end <= bounds.high_watermark && pool.covers(gap, at_point);
-                    for gap in plan.missing.extract_if(known_count.., is_replaced) {
-                        extents.extend(pool.choose(&gap, at_point));
+                    // Above the checkpoint, only the run's own leader is known to have uploaded the same records. That
+                    // is the whole log of a topic that was deleted while the point was taken.
+                    let epoch = run.writer.leader_epoch;
+                    let by_writer = Moment { first_epoch: epoch, leader_epoch: epoch, ..at_point };
+                    let moment_of =
+                        |gap: &Range<i64>| if gap.end <= bounds.high_watermark { at_point } else { by_writer };
+                    for gap in plan.missing.extract_if(known_count.., |gap| pool.covers(gap, moment_of(gap))) {
+                        extents.extend(pool.choose(&gap, moment_of(&gap)));
                     }
                     continue;
                 }

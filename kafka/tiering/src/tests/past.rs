@@ -171,6 +171,19 @@ fn extents_replace_the_expired_objects_of_an_old_base() {
     assert_eq!(rig.restore_at(10), batches(0..6, 1));
 }
 
+/// The checkpoint has no high watermark for a topic that was deleted while the point was taken.
+#[test]
+fn its_leaders_extents_replace_expired_objects_above_the_checkpoint() {
+    let (rig, mut leader) = (Rig::new(), Leader::new(1));
+    leader.write(&rig, [3]);
+    let expired = rig.keys(".journal");
+    leader.write(&rig, [6]);
+    leader.cut(&rig, 0..6);
+    rig.world.store().delete_now(&expired);
+    rig.take_point(10, 1, 0..0, None);
+    assert_eq!(rig.restore_at(LATE_MS), batches(0..6, 1));
+}
+
 #[test]
 fn a_later_leader_may_reach_the_checkpoint_by_an_extent() {
     let (rig, mut first) = (Rig::new(), Leader::new(1));

@@ -172,6 +172,12 @@ pub fn revocation(first: i64, offset: i64) -> Marker {
     Marker { is_commit: false, coordinator_epoch: REVOCATION_EPOCH.saturating_sub(distance) }
 }
 
+/// Whether `marker` rolls back committed records after a region failover, that is, whether [`revocation`] built it.
+pub fn is_rollback_marker(marker: Marker) -> bool {
+    // The offset affects only where the rollback starts.
+    revoked_from(marker, 0).is_some()
+}
+
 /// The inverse of [`revocation`]. `None` for an ordinary marker, and if the distance did not fit.
 pub fn revoked_from(marker: Marker, offset: i64) -> Option<i64> {
     let is_revocation = !marker.is_commit && (i32::MIN + 1..REVOCATION_EPOCH).contains(&marker.coordinator_epoch);

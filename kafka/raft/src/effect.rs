@@ -60,9 +60,8 @@ pub enum Alarm {
     /// A response does not match its request.
     #[error("{0} sent a response that does not match the request")]
     Malformed(Address),
-    /// A duplicate node id (imported as `DuplicateNodeId` where it is used): the leader at this address has the same
-    /// `node.id` as this node. A leader omits its id from responses to a node with that id, so this node cannot follow
-    /// it.
+    /// A duplicate node id: the leader at this address has the same `node.id` as this node. A leader omits its id from
+    /// responses to a node with that id, so this node cannot follow it. See [`Alarm::as_duplicate_node_id`].
     #[error("the leader at {0} has this node's id")]
     Twin(Address),
     /// Two different nodes are reported as the leader of one epoch.
@@ -86,4 +85,16 @@ pub enum Alarm {
     /// The leader sent bytes that cannot be stored.
     #[error("the leader sent invalid data: {0}")]
     Records(#[from] LogError),
+}
+
+impl Alarm {
+    /// The alarm that the leader at `leader` has this node's `node.id`.
+    pub(crate) fn duplicate_node_id(leader: Address) -> Alarm {
+        Alarm::Twin(leader)
+    }
+
+    /// The leader's address, if this alarm reports that the leader has this node's `node.id`.
+    pub fn as_duplicate_node_id(&self) -> Option<&Address> {
+        if let Alarm::Twin(leader) = self { Some(leader) } else { None }
+    }
 }

@@ -8,7 +8,7 @@ use protocol::batch::BatchView;
 
 /// The epoch increment of a forced recovery. Other survivors may know later epochs than this replica, and they must
 /// follow it rather than depose it.
-pub(crate) const EPOCH_GAP: i32 = 1_000;
+pub(crate) const FORCED_RECOVERY_EPOCH_INCREMENT: i32 = 1_000;
 /// `kraft.version` and the voters.
 const FORCED_RECORDS: i64 = 2;
 
@@ -23,7 +23,7 @@ pub fn force_voters(
     voters: &VoterSet,
     wall_ms: i64,
 ) -> ([DiskOp; 3], OffsetAndEpoch) {
-    let epoch = state.epoch.max(log_end.epoch).saturating_add(EPOCH_GAP);
+    let epoch = state.epoch.max(log_end.epoch).saturating_add(FORCED_RECOVERY_EPOCH_INCREMENT);
     let batch = ControlBatch::new(log_end.offset, epoch, wall_ms).kraft_version(1).voters(voters).build();
     let state = QuorumState { epoch, leader_id: None, voted: None };
     let end = OffsetAndEpoch { epoch, offset: log_end.offset + FORCED_RECORDS };
@@ -42,7 +42,7 @@ pub fn is_forced(first: &BatchView<'_>) -> bool {
 pub fn is_forced_state(state: &QuorumState, epoch: i32) -> bool {
     let is_repeated = state.leader_id.is_none()
         && state.voted.is_none()
-        && state.epoch.abs_diff(epoch).is_multiple_of(EPOCH_GAP.unsigned_abs());
+        && state.epoch.abs_diff(epoch).is_multiple_of(FORCED_RECOVERY_EPOCH_INCREMENT.unsigned_abs());
     state.epoch == epoch || (state.epoch > epoch && is_repeated)
 }
 

@@ -145,7 +145,7 @@ pub(super) fn native(readings: &Readings, running: &Running, certificates: &[(St
         }
     }
     let (image, partition_counts, log_dirs) = (readings.image(), readings.partition_counts(), readings.log_dirs());
-    let (alive, fenced): (Vec<i32>, Vec<i32>) = image.brokers().into_iter().partition(|id| image.is_alive(*id));
+    let (alive, fenced): (Vec<i32>, Vec<i32>) = image.brokers().into_iter().partition(|id| image.is_unfenced(*id));
     let duplicates = image.duplicates().iter().filter(|it| it.address.is_some()).count();
     let unhealthy = readings.replicas.iter().filter(|it| it.is_ailing).count();
     for (name, help, value) in [
@@ -226,7 +226,7 @@ pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {
         out.series(&[], value(&total));
         topics.iter().for_each(|(topic, all)| _ = out.series(&[("topic", topic)], value(all)));
     }
-    let alive = image.brokers().into_iter().filter(|id| image.is_alive(*id)).count();
+    let alive = image.brokers().into_iter().filter(|id| image.is_unfenced(*id)).count();
     // Only the active controller reports these, so that a sum over the nodes is correct.
     let once = |value: usize| if is_controller { value } else { 0 };
     for (name, help, value) in [

@@ -150,7 +150,7 @@ impl Readings {
 
     pub(super) fn is_fenced(&self) -> bool {
         let settings = self.image().settings();
-        settings.cluster.as_ref().is_some_and(|it| it.is_broker) && !self.image().is_alive(settings.node_id)
+        settings.cluster.as_ref().is_some_and(|it| it.is_broker) && !self.image().is_unfenced(settings.node_id)
     }
 
     /// Whether this node is in the ISR of all its partitions, except those that have no leader or are still being

@@ -39,7 +39,7 @@ pub(super) fn of(readings: &Readings, running: &Running, certificates: &[(String
             .collect(),
         topics: clients().count(),
         partitions: clients().map(|topic| topic.partitions.len()).sum(),
-        brokers: image.brokers().iter().filter(|id| image.is_alive(**id)).count(),
+        brokers: image.brokers().iter().filter(|id| image.is_unfenced(**id)).count(),
         shards: readings.shards.iter().map(shard).collect(),
         folders,
         problems,
@@ -53,7 +53,7 @@ fn cluster_problems(readings: &Readings) -> Vec<Problem> {
         let text = "no controller is active, so leaders cannot change: a majority of the voters must run";
         problems.push(((true, text.to_owned()), Subject::Cluster));
     }
-    for id in image.brokers().into_iter().filter(|id| !image.is_alive(*id)) {
+    for id in image.brokers().into_iter().filter(|id| !image.is_unfenced(*id)) {
         problems.push(((false, format!("broker {id} is down, or cut off from the controller")), Subject::Broker(id)));
     }
     for duplicate in image.duplicates() {

@@ -187,7 +187,7 @@ async fn lose_copy(me: &mut Actor, loss: Feature, after_ms: u64) -> Checked {
         ensure!(scene.node(id).process.is_none(), "node {id} does not stop");
         // A voter that has forgotten records under its old directory id must not be needed to elect the node that has
         // them.
-        ensure!(loss != Feature::StaleDisk || !scene.image().is_alive(id), "node {id} is not fenced");
+        ensure!(loss != Feature::StaleDisk || !scene.image().is_unfenced(id), "node {id} is not fenced");
         Ok(())
     })
     .await?;

@@ -17,7 +17,7 @@ const UNCONFIRMED_MS: u64 = 30_000;
 /// shards.
 const STEP_MS: u64 = 5_000;
 
-/// Calling order: [`ClockWatch::handle_verdict`] for each verdict, and [`ClockWatch::review`] in each turn.
+/// Calling order: [`ClockWatch::handle_verdict`] for each verdict, and [`ClockWatch::check_health`] in each turn.
 #[derive(Debug, Default)]
 pub(crate) struct ClockWatch {
     health: ClockHealth,
@@ -59,7 +59,7 @@ impl ClockWatch {
     }
 
     /// The clock's health, given the system's clocks.
-    pub(crate) fn review(&mut self, system: Now) -> ClockHealth {
+    pub(crate) fn check_health(&mut self, system: Now) -> ClockHealth {
         self.verdict.take_if(|(_, until_ms)| *until_ms <= system.mono_ms);
         let mut ahead_ms = self.ahead_ms(system).filter(|ms| ms.unsigned_abs() > CLOCK_TOLERANCE_MS);
         if ahead_ms.is_some() && self.verdict.is_none() {
@@ -77,7 +77,8 @@ impl ClockWatch {
         self.health
     }
 
-    /// Call it before [`ClockWatch::review`]. `needs_peer` is whether this is a broker with other nodes in its cluster.
+    /// Call it before [`ClockWatch::check_health`]. `needs_peer` is whether this is a broker with other nodes in
+    /// its cluster.
     pub(crate) fn note_wait(&mut self, needs_peer: impl FnOnce() -> bool, now_ms: u64) {
         let is_waiting = self.health.time == ClusterTime::Unknown && !self.health.is_skewed && needs_peer();
         self.waiting_since_ms = self.waiting_since_ms.or(Some(now_ms)).filter(|_| is_waiting);
@@ -150,7 +151,7 @@ mod tests {
                 let true_ms = START_MS + self.now_ms.cast_signed();
                 let system = Now { mono_ms: self.now_ms, wall_ms: true_ms + ahead_ms };
                 self.watch.handle_verdict(verdict(true_ms), self.now_ms, self.now_ms);
-                result = (self.watch.review(system).is_skewed, self.watch.reading(system).has_clock_skew);
+                result = (self.watch.check_health(system).is_skewed, self.watch.reading(system).has_clock_skew);
             }
             result
         }

@@ -43,5 +43,6 @@ pub(crate) trait Outbound<P> {
     fn disconnect(&mut self, unwanted: &dyn Fn(&Address, Channel) -> bool);
     fn fault(&self, to: &Address) -> Option<&str>;
     fn is_rejected(&self, to: &Address, since_ms: u64) -> bool;
-    fn is_refused(&self, to: &Address) -> bool;
+    /// Whether the last attempt to connect to `to` was refused, which means that no process listens there.
+    fn is_connection_refused(&self, to: &Address) -> bool;
 }

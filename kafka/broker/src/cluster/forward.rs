@@ -7,8 +7,8 @@
 
 use super::NO_CONTROLLER;
 use crate::client::Identity;
+use crate::cluster::lifecycle::has_unregistered_cordons;
 use crate::cluster::links::{Call, CallError, Channel, Outcome};
-use crate::cluster::member::has_unregistered_cordons;
 use crate::controller::plan::{Layout, Rejection, auto_topic, internal_defaults};
 use crate::io::Timer;
 use crate::limits::{CONTROLLER_RETRY_MS, CONTROLLER_WAIT_MS, FORWARDED_MAX};

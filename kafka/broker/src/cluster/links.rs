@@ -222,7 +222,7 @@ struct Failing {
     /// The last error, unless it was only a timeout or a refused connection.
     fault: Option<String>,
     /// Whether the last attempt was refused.
-    is_refused: bool,
+    is_connection_refused: bool,
 }
 
 /// When a broker of another region last responded during a handshake, and when one was last completed.
@@ -400,13 +400,18 @@ impl<P, C: Chunk> Links<P, C> {
             return self.close(id, CallError::Broken);
         }
         self.failing.retain(|_, it| now_ms < it.last_ms + WARN_AGAIN_MS);
-        let first =
-            Failing { since_ms: now_ms, last_ms: now_ms, warn_ms: now_ms + WARN_MS, fault: None, is_refused: false };
+        let first = Failing {
+            since_ms: now_ms,
+            last_ms: now_ms,
+            warn_ms: now_ms + WARN_MS,
+            fault: None,
+            is_connection_refused: false,
+        };
         let failing = self.failing.entry(to.clone()).or_insert(first);
         let is_fault =
             matches!(error.kind(), io::ErrorKind::Other | io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
         (failing.last_ms, failing.fault) = (now_ms, is_fault.then(|| error.to_string()));
-        failing.is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
+        failing.is_connection_refused = error.kind() == io::ErrorKind::ConnectionRefused;
         if now_ms >= failing.warn_ms {
             failing.warn_ms = now_ms + WARN_AGAIN_MS;
             let keys = if channel.is_between_regions() { "region.peer" } else { "controller.quorum.voters" };
@@ -418,7 +423,7 @@ impl<P, C: Chunk> Links<P, C> {
                 ),
             }
         }
-        let error = if failing.is_refused { CallError::Refused } else { CallError::Broken };
+        let error = if failing.is_connection_refused { CallError::Refused } else { CallError::Broken };
         self.close(id, error);
     }
 
@@ -502,7 +507,7 @@ impl<P, Any: From<P>, C: Chunk> Outbound<P> for Links<Any, C> {
     }
 
     /// Whether the last attempt to connect to an address found its port closed.
-    fn is_refused(&self, to: &Address) -> bool {
-        self.failing.get(to).is_some_and(|it| it.is_refused)
+    fn is_connection_refused(&self, to: &Address) -> bool {
+        self.failing.get(to).is_some_and(|it| it.is_connection_refused)
     }
 }

@@ -116,7 +116,7 @@ impl MetadataReplica {
             wants_replacement: false,
             replacement: None,
         };
-        replica.keep(&found.log);
+        replica.buffer_unapplied(&found.log);
         if let Some(id) = found.snapshot.as_ref().and_then(|(_, bytes)| snapshot::origin(bytes)) {
             replica.origin = LogOrigin::new(Some(id));
         }
@@ -157,7 +157,7 @@ impl MetadataReplica {
     pub(crate) fn poll(&mut self, now: Now) -> Result<Option<Effect>, ReplayError> {
         let Some(effect) = self.quorum.poll_effect() else { return Ok(None) };
         match &effect {
-            Effect::Disk(DiskOp::Append(batches)) => self.keep(batches),
+            Effect::Disk(DiskOp::Append(batches)) => self.buffer_unapplied(batches),
             Effect::Disk(DiskOp::Truncate(_)) if marks::injected_bug!("quorum: apply truncated records") => {}
             Effect::Disk(DiskOp::Truncate(offset)) => self.unapplied.retain(|(end, _)| end <= offset),
             Effect::Disk(DiskOp::Reset(_)) => self.unapplied.clear(),
@@ -168,7 +168,7 @@ impl MetadataReplica {
             Effect::Leader(_) => self.planned = None,
             Effect::Committed(offset) => {
                 if let Some(planned) = self.planned.take_if(|it| it.version() <= *offset) {
-                    self.adopt(planned)?;
+                    self.adopt_planned_image(planned)?;
                 }
                 while let Some((_, batch)) = self.unapplied.pop_front_if(|(end, _)| *end <= *offset) {
                     let was_finalized = self.image().features().contains_key(RINGLOG_VERSION);
@@ -179,7 +179,7 @@ impl MetadataReplica {
                         self.replace_log();
                     }
                 }
-                self.applied(now)?;
+                self.on_records_applied(now)?;
             }
             Effect::LoadSnapshot(id) => {
                 marks::reached!("quorum: a node took its leader's snapshot");
@@ -188,14 +188,14 @@ impl MetadataReplica {
                 self.replay.restore(id.offset, &bytes)?;
                 self.origin = LogOrigin::new(snapshot::origin(&bytes));
                 (self.snapshot, self.bytes_since_snapshot) = ((*id, bytes.len()), 0);
-                self.applied(now)?;
+                self.on_records_applied(now)?;
             }
             _ => {}
         }
         Ok(Some(effect))
     }
 
-    fn adopt(&mut self, planned: MetadataImage) -> Result<(), ReplayError> {
+    fn adopt_planned_image(&mut self, planned: MetadataImage) -> Result<(), ReplayError> {
         // Fall back to replaying the records if the features or the deleted topics differ: only a replay reacts to a
         // lowered feature level, and only this replica's image forgets the ids of deleted topics.
         let own = self.image();
@@ -211,7 +211,7 @@ impl MetadataReplica {
         Ok(())
     }
 
-    fn keep(&mut self, batches: &[u8]) {
+    fn buffer_unapplied(&mut self, batches: &[u8]) {
         // The log's origin is the identity that tells it from the log of another cluster with the same cluster id. A
         // standalone node's log gets that identity only once a controller address is configured.
         if self.image().settings().cluster().has_quorum_address() {
@@ -221,7 +221,7 @@ impl MetadataReplica {
         self.unapplied.extend(new.map(|batch| (batch.next_offset(), batch.bytes().to_vec())));
     }
 
-    fn applied(&mut self, now: Now) -> Result<(), ReplayError> {
+    fn on_records_applied(&mut self, now: Now) -> Result<(), ReplayError> {
         self.replay.check_known()?;
         self.quorum.handle_applied(now.into(), self.replay.next_offset());
         Ok(())
@@ -275,7 +275,7 @@ impl MetadataReplica {
     fn is_every_log_dir_online(&self) -> bool {
         let image = self.image();
         image.settings().log_dirs.iter().all(|dir| !dir.is_offline)
-            && image.brokers().into_iter().all(|id| image.is_alive(id))
+            && image.brokers().into_iter().all(|id| image.is_unfenced(id))
     }
 
     /// A snapshot that lets the next startup skip the replay, unless the newest one already does.

@@ -1,6 +1,6 @@
 //! A node's membership in its cluster, which may be a single node: the state machines, and their inputs and effects.
 //!
-//! [`links`] has the connections to other nodes, [`metadata_replica`] the local copy of the metadata log, [`member`]
+//! [`links`] has the connections to other nodes, [`metadata_replica`] the local copy of the metadata log, [`lifecycle`]
 //! broker registration and heartbeats, and [`health`] the state of the disks. `serve::cluster` drives them, and
 //! `kafka/broker/design/cluster.md` describes the design.
 
@@ -10,8 +10,8 @@ mod disk_forecast;
 pub(crate) mod forward;
 pub mod health;
 pub(crate) mod history;
+pub(crate) mod lifecycle;
 pub(crate) mod links;
-pub(crate) mod member;
 pub(crate) mod metadata_replica;
 pub(crate) mod neighbours;
 pub(crate) mod newest_log;

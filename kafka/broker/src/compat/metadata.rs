@@ -34,6 +34,13 @@ impl CoordinatorType {
 }
 
 impl MetadataImage {
+    /// An alias of [`Self::is_unfenced`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `is_unfenced`")]
+    pub fn is_alive(&self, id: i32) -> bool {
+        self.is_unfenced(id)
+    }
+
     /// Whether the node has no controller listener and no configured quorum.
     #[doc(hidden)]
     #[deprecated(note = "negate `BrokerSettings::has_inter_broker_listener`, or `has_peers` for the current state")]

@@ -64,7 +64,7 @@ impl Clocks {
 
     pub(crate) fn compare(&self, image: &MetadataImage, now_ms: u64) -> Verdict {
         // The first clocks that a new controller reads may all be those of one machine.
-        if image.brokers().into_iter().any(|id| image.is_alive(id) && !self.0.contains_key(&id)) {
+        if image.brokers().into_iter().any(|id| image.is_unfenced(id) && !self.0.contains_key(&id)) {
             return Verdict::NoPeer;
         }
 

@@ -92,7 +92,7 @@ impl Cluster {
         for &(id, end) in ends {
             self.report(id, Kind::Log(LogState::ending_at(completeness, 0, end)));
         }
-        self.plan.compare_logs(&mut self.logs, &self.sessions, COMPARE_WAIT_MS);
+        self.plan.run_unclean_recovery(&mut self.logs, &self.sessions, COMPARE_WAIT_MS);
     }
 
     fn partition(&self) -> PartitionImage {
@@ -261,7 +261,7 @@ fn a_leader_is_not_unhealthy_because_its_only_follower_died() {
 fn a_failover_skips_an_unreachable_broker() {
     let mut cluster = Cluster::new();
     cluster.sessions.note_unreachable(2, &[1, 2, 3], 0);
-    cluster.plan = cluster.plan.avoiding(&cluster.sessions);
+    cluster.plan = cluster.plan.avoiding_unhealthy_brokers(&cluster.sessions);
     cluster.kill(&[1]);
     cluster.expect(3, &[2, 3], &[]);
 }
@@ -270,7 +270,7 @@ fn a_failover_skips_an_unreachable_broker() {
 fn at_most_half_of_the_brokers_are_fenced_for_hanging_disks() {
     let mut cluster = Cluster::new();
     (1..=4).for_each(|id| cluster.heartbeat(id, |request| request.want_fence = true).unwrap());
-    assert_eq!([1, 2, 3, 4].map(|id| cluster.plan.image().is_alive(id)), [false, false, true, true]);
+    assert_eq!([1, 2, 3, 4].map(|id| cluster.plan.image().is_unfenced(id)), [false, false, true, true]);
 }
 
 #[test]
@@ -279,11 +279,11 @@ fn a_hanging_disk_is_fenced_only_once_it_is_far_slower_than_the_others() {
     for id in 2..=4 {
         cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.latency_ms = 2_000;
     }
-    for (latency_ms, is_alive) in [(6_000, true), (16_000, false)] {
+    for (latency_ms, is_unfenced) in [(6_000, true), (16_000, false)] {
         cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks =
             DiskReport { is_unwritable: true, is_hanging: true, latency_ms, has_unreachable_peers: false };
         cluster.heartbeat(1, |request| request.want_fence = true).unwrap();
-        assert_eq!(cluster.plan.image().is_alive(1), is_alive);
+        assert_eq!(cluster.plan.image().is_unfenced(1), is_unfenced);
     }
 }
 
@@ -309,7 +309,7 @@ fn unhealthy_brokers_get_new_replicas_only_if_needed_and_never_lead() {
     let mut cluster = Cluster::new();
     cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks.is_unwritable = true;
     cluster.sessions.note_unreachable(3, &[1, 2, 3], 0);
-    cluster.plan = cluster.plan.avoiding(&cluster.sessions);
+    cluster.plan = cluster.plan.avoiding_unhealthy_brokers(&cluster.sessions);
     for factor in [2, 4] {
         let layout = Layout::Count { partitions: Some(8), replication_factor: Some(factor) };
         let partitions = cluster.create(&format!("t{factor}"), layout);
@@ -457,11 +457,11 @@ fn a_broker_in_controlled_shutdown_serves_until_all_know_the_new_leaders() {
     cluster.heartbeat(1, |request| request.want_shut_down = true).unwrap();
     cluster.expect(2, &[2, 3], &[]);
     for id in [2, 3, 4] {
-        assert!(cluster.plan.image().is_alive(1));
+        assert!(cluster.plan.image().is_unfenced(1));
         cluster.heartbeat(id, |request| request.current_metadata_offset = i64::MAX).unwrap();
         cluster.heartbeat(1, |request| request.want_shut_down = true).unwrap();
     }
-    assert!(!cluster.plan.image().is_alive(1));
+    assert!(!cluster.plan.image().is_unfenced(1));
 }
 
 #[test]

@@ -111,7 +111,7 @@ impl GenerationReports {
 
     /// Periodically stores the reports of brokers whose logs cannot be compared with another replica's. Such a broker
     /// may fail together with this controller, before its session ends.
-    pub(crate) fn review(&mut self, plan: &mut Plan, now_ms: u64) {
+    pub(crate) fn store_if_due(&mut self, plan: &mut Plan, now_ms: u64) {
         if self.by_broker.is_empty() || now_ms < *self.due_ms.get_or_insert(now_ms + STORE_EVERY_MS) {
             return;
         }

@@ -92,7 +92,7 @@ struct Staged {
 pub struct Controller {
     /// The heartbeat sessions of a cluster's brokers.
     pub sessions: Sessions,
-    pub(crate) logs: compare::LogReports,
+    pub(crate) replica_log_reports: compare::LogReports,
     pub(crate) rejected_registrations: duplicates::Attempts,
     pub(crate) generations: generations::GenerationReports,
     pub(crate) balancer: balancer::Balancer,
@@ -119,7 +119,7 @@ impl Controller {
     pub fn new(image: Arc<MetadataImage>, shards: u16, seed: u64) -> Self {
         Self {
             sessions: Sessions::default(),
-            logs: compare::LogReports::default(),
+            replica_log_reports: compare::LogReports::default(),
             rejected_registrations: duplicates::Attempts::default(),
             generations: generations::GenerationReports::default(),
             balancer: balancer::Balancer::default(),
@@ -169,7 +169,7 @@ impl Controller {
 
     /// An empty change on top of the newest metadata.
     pub fn plan(&self) -> Plan {
-        Plan::new(MetadataImage::clone(&self.newest)).avoiding(&self.sessions)
+        Plan::new(MetadataImage::clone(&self.newest)).avoiding_unhealthy_brokers(&self.sessions)
     }
 
     /// The newest change that is not done yet.

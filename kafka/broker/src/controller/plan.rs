@@ -150,7 +150,7 @@ impl Plan {
     }
 
     /// Makes new partitions and leader elections avoid brokers that are unhealthy or in maintenance.
-    pub(super) fn avoiding(mut self, sessions: &Sessions) -> Self {
+    pub(super) fn avoiding_unhealthy_brokers(mut self, sessions: &Sessions) -> Self {
         self.placer.unhealthy = sessions.unhealthy();
         self.unreachable = self.placer.unhealthy.iter().copied().filter(|id| sessions.is_unreachable(*id)).collect();
         self.maintenance = self.image.brokers_in_maintenance();

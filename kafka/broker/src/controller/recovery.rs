@@ -114,7 +114,7 @@ fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: Offset
     let mut records = Vec::from_iter(replay.is_in_transaction().then(|| AbortTransactionRecord::default().into()));
 
     // The first election would otherwise choose a lost broker again, and its partitions would then wait for its log directories.
-    for &broker_id in lost.iter().filter(|id| image.has_elr() && image.is_alive(**id)) {
+    for &broker_id in lost.iter().filter(|id| image.has_elr() && image.is_unfenced(**id)) {
         let broker_epoch = image.broker_epoch(broker_id);
         records
             .push(BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into());

@@ -47,7 +47,7 @@ impl Sessions {
     pub fn new(image: &MetadataImage, predecessor: Option<i32>, now_ms: u64) -> Self {
         let mut sessions = Sessions { checked_ms: now_ms, ..Sessions::default() };
         let timeouts = image.settings().cluster().quorum_timeouts;
-        for id in image.brokers().into_iter().filter(|id| image.is_alive(*id)) {
+        for id in image.brokers().into_iter().filter(|id| image.is_unfenced(*id)) {
             let session = sessions.touch(image, id, None, now_ms);
             session.last_heartbeat_ms = None;
             if predecessor == Some(id) && image.is_ringlog(id) {
@@ -161,7 +161,7 @@ impl Sessions {
     /// Ends the expired sessions, and returns their brokers. Time during which the controller itself was stalled does
     /// not count.
     pub fn expire(&mut self, now_ms: u64) -> Vec<i32> {
-        let expired = self.advance(now_ms);
+        let expired = self.advance_and_expire(now_ms);
         expired.iter().for_each(|id| self.end(*id));
         expired
     }
@@ -171,7 +171,7 @@ impl Sessions {
     /// If they were fenced one by one, the first would lose their eligibility to lead, although nothing was committed
     /// without them.
     pub(crate) fn expire_together(&mut self, image: &MetadataImage, now_ms: u64) -> Vec<i32> {
-        let mut expired = self.advance(now_ms);
+        let mut expired = self.advance_and_expire(now_ms);
         let is_silent = |id: &i32| {
             let is_overdue = |session: &Session| session.last_heartbeat_ms.is_none_or(|ms| now_ms > ms + RECONNECT_MS);
             self.of(*id).is_some_and(|it| it.expires_ms <= now_ms || (image.is_ringlog(*id) && is_overdue(it)))
@@ -187,7 +187,7 @@ impl Sessions {
     }
 
     /// Advances the time, and returns the brokers whose sessions have expired.
-    fn advance(&mut self, now_ms: u64) -> Vec<i32> {
+    fn advance_and_expire(&mut self, now_ms: u64) -> Vec<i32> {
         let stalled_ms = self.stalled_ms(now_ms);
         self.checked_ms = now_ms;
         self.by_broker.values_mut().for_each(|session| session.expires_ms += stalled_ms);

@@ -143,7 +143,7 @@ impl Fetchers {
         let broker_epoch = BrokerEpoch(if is_region { 0 } else { cx.image.broker_epoch(leader) });
 
         // A machine that has lost power does not close its connections, so the metadata has to show that its process is gone.
-        let is_leader_process_gone = !(is_region || cx.image.is_alive(leader))
+        let is_leader_process_gone = !(is_region || cx.image.is_unfenced(leader))
             || (fetcher.leader_broker_epoch, &fetcher.leader_address) != (broker_epoch, &address);
         let should_close = |of| {
             (of == channel && (is_leader_process_gone || fetcher.partitions.is_empty()))

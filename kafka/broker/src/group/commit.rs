@@ -269,7 +269,8 @@ impl Group {
         }
         let producer_id = request.transaction.as_ref().map(|transaction| transaction.producer_id);
         written.iter().for_each(|w| self.offsets.begin(&w.at, producer_id));
-        let pending = self.pending(Continuation::Commit { ticket, written, reply, producer_id, _reserved: reserved });
+        let pending =
+            self.append_callback(Continuation::Commit { ticket, written, reply, producer_id, _reserved: reserved });
         cx.append_in(request.transaction.clone(), self.partition, records, pending);
     }
 

@@ -2,7 +2,7 @@
 //! method in a file of its own (`join`, `sync`, `heartbeat`, `leave`, `commit`, `fetch`, `describe`, `delete`).
 
 use super::commit;
-use super::effects::{Continuation, GroupContext, GroupOutput, Pending, Reply};
+use super::effects::{Continuation, GroupContext, GroupOutput, PendingAppend, Reply};
 use super::hold::Holds;
 use super::ids::{AppendToken, GroupId, Incarnation};
 use super::modern::GroupError;
@@ -121,11 +121,11 @@ impl GroupCoordinator {
         // which could otherwise keep this call from ever returning.
         for _ in 0..self.cx.timers.count_due(now.mono_ms) {
             let Some(timer) = self.cx.timers.pop_due(now.mono_ms) else { return };
-            self.fire(&timer);
+            self.handle_expired_timer(&timer);
         }
     }
 
-    fn fire(&mut self, timer: &Timer) {
+    fn handle_expired_timer(&mut self, timer: &Timer) {
         let id = match timer {
             Timer::Expiry => return self.expire(),
             Timer::Hold(id, member) => return self.release_hold(id, member),
@@ -189,7 +189,7 @@ impl GroupCoordinator {
     /// that tells apart successive groups with the same id.
     pub(crate) fn appended(&mut self, now: Now, token: AppendToken, result: Result<(), ErrorCode>) {
         self.cx.now = now;
-        let Some(Pending { group: id, incarnation, then }) = self.cx.take_pending(token) else { return };
+        let Some(PendingAppend { group: id, incarnation, then }) = self.cx.take_pending_append(token) else { return };
         match then {
             Continuation::Nothing => {
                 if let Err(error) = result {

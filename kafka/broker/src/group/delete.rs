@@ -77,11 +77,11 @@ impl GroupCoordinator {
             self.cx.append(
                 group.partition,
                 batch,
-                group.pending(Continuation::DeleteOffsets { removed, ticket: None }),
+                group.append_callback(Continuation::DeleteOffsets { removed, ticket: None }),
             );
         }
         let then = Continuation::DeleteGroup { removed: offsets.collect(), ticket };
-        self.cx.append(group.partition, last, group.pending(then));
+        self.cx.append(group.partition, last, group.append_callback(then));
         let previous = self.deleting.insert(group.incarnation, group);
         assert!(previous.is_none(), "an incarnation has one deletion in flight");
     }
@@ -137,7 +137,7 @@ impl GroupCoordinator {
         }
         let tombstones = removed.iter().map(|at| records::offset_tombstone(id, at)).collect();
         let then = Continuation::DeleteOffsets { removed, ticket: Some((to, reply)) };
-        self.cx.append(group.partition, tombstones, group.pending(then));
+        self.cx.append(group.partition, tombstones, group.append_callback(then));
     }
 
     /// Removes a deleted topic's offsets from all groups. Otherwise a new topic with the same name would be consumed
@@ -225,7 +225,11 @@ impl Group {
         let mut removed = removed.into_iter();
         for batch in records::batches(tombstones, cx.settings.batch_bytes_max) {
             let removed = removed.by_ref().take(batch.len()).collect();
-            cx.append(self.partition, batch, self.pending(Continuation::DeleteOffsets { removed, ticket: None }));
+            cx.append(
+                self.partition,
+                batch,
+                self.append_callback(Continuation::DeleteOffsets { removed, ticket: None }),
+            );
         }
     }
 

@@ -131,7 +131,7 @@ pub(crate) enum Continuation {
 
 /// An append in flight.
 #[derive(Debug)]
-pub(crate) struct Pending {
+pub(crate) struct PendingAppend {
     /// The group whose records are being appended.
     pub(crate) group: GroupId,
     /// The incarnation of that group that issued the append.
@@ -164,7 +164,7 @@ pub(crate) struct GroupContext {
     /// Incremented whenever topics change, so that a group can cheaply tell whether it must look at them again.
     pub(crate) topics_version: u64,
     out: VecDeque<GroupOutput>,
-    pending: HashMap<AppendToken, Pending>,
+    pending: HashMap<AppendToken, PendingAppend>,
     /// Appends that exceed the maximum batch size, and have yet to be failed.
     oversized: VecDeque<AppendToken>,
     next_token: u64,
@@ -236,7 +236,7 @@ impl GroupContext {
 
     /// Appends a group's records as one batch, and registers its continuation. A batch that exceeds the maximum size
     /// fails in the next [`GroupCoordinator::poll_output`](super::coordinator::GroupCoordinator::poll_output).
-    pub(crate) fn append(&mut self, partition: i32, records: Vec<GroupRecord>, pending: Pending) -> AppendToken {
+    pub(crate) fn append(&mut self, partition: i32, records: Vec<GroupRecord>, pending: PendingAppend) -> AppendToken {
         self.append_in(None, partition, records, pending)
     }
 
@@ -246,7 +246,7 @@ impl GroupContext {
         transaction: Option<InTransaction>,
         partition: i32,
         records: Vec<GroupRecord>,
-        pending: Pending,
+        pending: PendingAppend,
     ) -> AppendToken {
         assert!(!records.is_empty(), "an append has records");
         let token = AppendToken(self.next_token);
@@ -300,7 +300,7 @@ impl GroupContext {
     }
 
     /// Takes the continuation of an append. Each token can be used once.
-    pub(crate) fn take_pending(&mut self, token: AppendToken) -> Option<Pending> {
+    pub(crate) fn take_pending_append(&mut self, token: AppendToken) -> Option<PendingAppend> {
         self.pending.remove(&token)
     }
 

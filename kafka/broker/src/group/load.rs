@@ -103,7 +103,7 @@ impl GroupCoordinator {
             }
             match group.kind {
                 GroupKind::OffsetsOnly => {}
-                GroupKind::Classic(mut classic) => classic.end(&mut self.cx, ErrorCode::NotCoordinator),
+                GroupKind::Classic(mut classic) => classic.tear_down(&mut self.cx, ErrorCode::NotCoordinator),
                 GroupKind::Modern(state) => {
                     state.member_ids().for_each(|member| cancel_timers(&mut self.cx, &id, member));
                 }

@@ -4,7 +4,7 @@
 
 use super::classic::state::ClassicGroup;
 use super::consumer::state::ConsumerGroup;
-use super::effects::{Continuation, Pending};
+use super::effects::{Continuation, PendingAppend};
 use super::ids::{GroupId, Incarnation, InstanceId, MemberId};
 use super::memory::{Charge, MemberMemory, OversizedNameBudget};
 use super::modern::ModernGroup;
@@ -95,8 +95,9 @@ impl Group {
         }
     }
 
-    /// Whether it may become a consumer or streams group without a migration of members.
-    pub(crate) fn is_convertible(&self) -> bool {
+    /// Whether it is an empty classic or simple group, which can become a consumer or streams group without a migration
+    /// of members.
+    pub(crate) fn is_empty_classic(&self) -> bool {
         self.kind.modern().is_none() && self.is_empty()
     }
 
@@ -150,9 +151,9 @@ impl Group {
         }
     }
 
-    /// Builds the record of an append in flight: `then` runs when the append completes, on this group and not on a
+    /// Builds the completion callback of an append: `then` runs when the append completes, on this group and not on a
     /// later group with the same id.
-    pub(crate) fn pending(&self, then: Continuation) -> Pending {
-        Pending { group: self.id.clone(), incarnation: self.incarnation, then }
+    pub(crate) fn append_callback(&self, then: Continuation) -> PendingAppend {
+        PendingAppend { group: self.id.clone(), incarnation: self.incarnation, then }
     }
 }

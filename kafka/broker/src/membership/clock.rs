@@ -30,7 +30,7 @@ impl Membership {
         }
         let is_broker = cx.image.cluster_id().is_some() && cx.settings.cluster().is_broker;
         self.clock.note_wait(|| is_broker && cx.image.has_local_peers(), now_ms);
-        self.clock.review(self.system)
+        self.clock.check_health(self.system)
     }
 
     /// Reads the controller's verdict on this node's clock from a heartbeat response.

@@ -3,10 +3,10 @@
 //! A broker never acts on an image from before its registration, because the partition leaderships in such an image
 //! were given to a previous process.
 
-use super::{Context, MemberCall, Membership};
+use super::{Context, Membership, MembershipCall};
 use crate::cluster::health::NodeHealth;
+use crate::cluster::lifecycle::check_levels;
 use crate::cluster::links::Channel;
-use crate::cluster::member::check_levels;
 use crate::cluster::{NO_CONTROLLER, tiered};
 use crate::config::{Layers, Source, Values, topic};
 use crate::controller::Controller;
@@ -25,7 +25,7 @@ const WARN_INTERVAL_MS: u64 = 60_000;
 
 impl Membership {
     /// Registers and sends heartbeats. Leaves the quorum once a controlled shutdown is complete.
-    pub(crate) fn drive(
+    pub(crate) fn drive_lifecycle(
         &mut self,
         cx: &mut Context<'_>,
         controller: Option<&Controller>,
@@ -34,8 +34,8 @@ impl Membership {
         timer: &mut Timer,
     ) {
         let is_ready = cx.image.cluster_id().is_some();
-        let (applied, member) = (self.applied(), &mut self.member);
-        if member.is_shutdown_complete(timer) {
+        let (applied, lifecycle) = (self.applied(), &mut self.lifecycle);
+        if lifecycle.is_shutdown_complete(timer) {
             if !std::mem::replace(&mut self.is_leaving_quorum, true) {
                 self.replica.quorum.shut_down(cx.now.into());
             }
@@ -44,7 +44,7 @@ impl Membership {
 
         // In a single-node cluster, the controller registers the broker in its first batch.
         let needs_session =
-            controller.map_or_else(|| self.replica.image().has_peers(), |it| member.needs_session(it.newest()));
+            controller.map_or_else(|| self.replica.image().has_peers(), |it| lifecycle.needs_session(it.newest()));
         let controller = self.replica.controller().map(|(_, at)| at);
         let has_caught_up = self.replica.quorum.has_caught_up();
 
@@ -80,7 +80,7 @@ impl Membership {
                     end.offset, end.epoch
                 );
             }
-            let lost = self.lost_log.0;
+            let lost = self.log_before_corruption.0;
             if self.replica.quorum.log_end() < lost {
                 tracing::warn!(
                     "This node's metadata log was damaged, and no active controller supplies it up to offset {} in epoch {}. An \
@@ -97,33 +97,44 @@ impl Membership {
         // contact with that leader.
         if controller.is_some() && controller != self.controller {
             cx.links.disconnect(&|_, channel| channel == Channel::Heartbeats);
-            member.request_heartbeat();
+            lifecycle.request_heartbeat();
             self.controller = controller;
         }
         let Some(to) = &self.controller else { return };
         let (image, deadline_ms) = (self.replica.image(), timer.now_ms + CONTROLLER_WAIT_MS);
         if !needs_session {
-            member.suspend_session();
-        } else if member.epoch.is_some() && member.is_due(image, cluster, timer) {
-            let heartbeat = member.heartbeat(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
+            lifecycle.suspend_session();
+        } else if lifecycle.epoch.is_some() && lifecycle.is_due(image, cluster, timer) {
+            let heartbeat =
+                lifecycle.heartbeat_request(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
             let heartbeat = super::clock::with_reading(heartbeat, self.clock.reading(self.system));
             // The log directories' generation counters let the controller detect a directory that was restored from an
             // old copy. A single node sends none: its metadata log would be restored together with its partitions, and
             // reveal nothing.
-            let flushed = image.has_peers().then(|| member.probe_files.flushed(&cluster.directory_ids));
+            let flushed = image.has_peers().then(|| lifecycle.probe_files.flushed(&cluster.directory_ids));
             let heartbeat = super::clock::with_field(heartbeat, move |body| {
                 tags::append(tags::DIRECTORY_GENERATIONS, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
             });
-            cx.links.call(to, Channel::Heartbeats, heartbeat, MemberCall::Heartbeat, deadline_ms);
-        } else if member.epoch.is_none() && cluster.is_broker && has_caught_up && member.is_due(image, cluster, timer) {
-            let registration = member.registration(image, cluster, self.replica.quorum.voters());
-            cx.links.call(to, Channel::Heartbeats, registration, MemberCall::Registration, deadline_ms);
+            cx.links.call(to, Channel::Heartbeats, heartbeat, MembershipCall::Heartbeat, deadline_ms);
+        } else if lifecycle.epoch.is_none()
+            && cluster.is_broker
+            && has_caught_up
+            && lifecycle.is_due(image, cluster, timer)
+        {
+            let registration = lifecycle.registration_request(image, cluster, self.replica.quorum.voters());
+            cx.links.call(to, Channel::Heartbeats, registration, MembershipCall::Registration, deadline_ms);
         }
 
         // The controller registration is retried until it appears in the metadata.
         if is_ready && !self.sender_checks.is_rejected && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
-            self.register_ms = member.controller_registration(image, cluster).map(|call| {
-                cx.links.call(to, Channel::BrokerToController, call, MemberCall::ControllerRegistration, deadline_ms);
+            self.register_ms = lifecycle.controller_registration(image, cluster).map(|call| {
+                cx.links.call(
+                    to,
+                    Channel::BrokerToController,
+                    call,
+                    MembershipCall::ControllerRegistration,
+                    deadline_ms,
+                );
                 timer.after(PROPOSAL_RETRY_MS)
             });
         }
@@ -132,7 +143,7 @@ impl Membership {
     /// Records whether this node's backup password is wrong. If that has changed, the controller registers again, so
     /// that all nodes can report it. Returns whether it has changed.
     pub(crate) fn report_backup_password(&mut self, is_wrong: bool) -> bool {
-        let has_changed = std::mem::replace(&mut self.member.has_wrong_backup_password, is_wrong) != is_wrong;
+        let has_changed = std::mem::replace(&mut self.lifecycle.has_wrong_backup_password, is_wrong) != is_wrong;
         if has_changed {
             self.register_ms = Some(0);
         }
@@ -163,10 +174,10 @@ impl Membership {
                 tiered::check_joining(committed)?;
             }
         }
-        self.member.follow(committed)?;
+        self.lifecycle.apply_image(committed)?;
 
         // The first image waits until the broker has registered, or until a dedicated controller has caught up.
-        if is_first && !(if cluster.is_broker { self.member.epoch.is_some() } else { is_current }) {
+        if is_first && !(if cluster.is_broker { self.lifecycle.epoch.is_some() } else { is_current }) {
             return Ok(None);
         }
         let image = Arc::new(committed.under(controller, health.clone()));
@@ -268,8 +279,8 @@ fn lacks_log_comparison(image: &MetadataImage) -> bool {
 
 /// Logs the brokers that were fenced or unfenced, and the new voters.
 fn log_membership_changes(old: &MetadataImage, new: &MetadataImage) {
-    for id in new.brokers().into_iter().filter(|id| new.is_alive(*id) != old.is_alive(*id) && new.has_peers()) {
-        tracing::info!("broker {id} {}", if new.is_alive(id) { "is unfenced" } else { "is fenced" });
+    for id in new.brokers().into_iter().filter(|id| new.is_unfenced(*id) != old.is_unfenced(*id) && new.has_peers()) {
+        tracing::info!("broker {id} {}", if new.is_unfenced(id) { "is unfenced" } else { "is fenced" });
     }
     let before = old.quorum().voters();
     for (id, directory) in new.quorum().voters().into_iter().filter(|voter| !before.contains(voter)) {

@@ -19,8 +19,8 @@ pub(crate) use sender_checks::SenderVerdict;
 
 use crate::cluster::clock::ClockWatch;
 use crate::cluster::health::Watchdog;
+use crate::cluster::lifecycle::BrokerLifecycle;
 use crate::cluster::links::Outcome;
-use crate::cluster::member::Member;
 use crate::cluster::metadata_replica::MetadataReplica;
 use crate::cluster::neighbours::{Neighbours, Peer};
 use crate::cluster::probe_files::ProbeFiles;
@@ -38,11 +38,11 @@ use raft::{Address, LeaderAndEpoch, OffsetAndEpoch, Quorum};
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-type Context<'a> = crate::cluster::context::Context<'a, MemberCall>;
+type Context<'a> = crate::cluster::context::Context<'a, MembershipCall>;
 
 /// What a request to another node is for.
 #[derive(Debug)]
-pub(crate) enum MemberCall {
+pub(crate) enum MembershipCall {
     Quorum(raft::RequestId, ApiKey),
     Registration,
     /// The registration of a node that has the same id as the active controller at this address.
@@ -55,11 +55,11 @@ pub(crate) enum MemberCall {
 }
 
 /// An action for the shard.
-pub(crate) enum MemberEvent {
+pub(crate) enum MembershipEvent {
     Respond(Origin, Header, raft::Reply),
     Disk(raft::DiskOp),
     /// The metadata log is committed up to this offset. If this node is the active controller, pass the offset to
-    /// [`Membership::commit`].
+    /// [`Membership::on_committed`].
     Committed(Offset),
     /// The quorum's leader or epoch has changed. Replace this node's controller, if any, with the result of
     /// [`Membership::leader_changed`].
@@ -74,14 +74,14 @@ pub(crate) enum MemberEvent {
 #[derive(Debug)]
 pub(crate) struct Membership {
     replica: MetadataReplica,
-    member: Member,
+    lifecycle: BrokerLifecycle,
     watchdog: Watchdog,
     neighbours: Neighbours,
     clock: ClockWatch,
     /// The system's monotonic and wall-clock time in this iteration of the event loop.
     system: Now,
     /// The end and `kraft.version` of a corrupt metadata log that is being fetched again. Otherwise both are zero.
-    lost_log: (OffsetAndEpoch, i16),
+    log_before_corruption: (OffsetAndEpoch, i16),
     /// The requests to which the quorum has not responded yet, by their [`raft::ReplyTo`].
     pending_requests: FxHashMap<u64, (Origin, Header)>,
     request_count: u64,
@@ -116,19 +116,26 @@ impl Membership {
         now: Now,
         settings: &Arc<BrokerSettings>,
         shards: u16,
-        found: FoundMetadata,
-        restored: Option<Replay>,
-        lost: (OffsetAndEpoch, i16),
+        on_disk: FoundMetadata,
+        decoded_snapshot: Option<Replay>,
+        log_before_corruption: (OffsetAndEpoch, i16),
     ) -> Result<Membership, String> {
         Ok(Membership {
-            replica: MetadataReplica::new(now, settings, settings.cluster(), &found, restored, lost.0)
-                .map_err(|error| error.to_string())?,
-            member: Member::new(settings, &found),
+            replica: MetadataReplica::new(
+                now,
+                settings,
+                settings.cluster(),
+                &on_disk,
+                decoded_snapshot,
+                log_before_corruption.0,
+            )
+            .map_err(|error| error.to_string())?,
+            lifecycle: BrokerLifecycle::new(settings, &on_disk),
             watchdog: Watchdog::new(&settings.log_dirs, now.mono_ms),
             neighbours: Neighbours::default(),
             clock: ClockWatch::default(),
             system: now,
-            lost_log: lost,
+            log_before_corruption,
             pending_requests: FxHashMap::default(),
             request_count: 0,
             epoch: LeaderEpoch(0),
@@ -151,7 +158,7 @@ impl Membership {
     /// Takes over the state that the previous process left. It must precede any other call. See
     /// [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
     pub(crate) fn adopt_previous_run(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
-        self.member.probe_files = ProbeFiles::new(probe_contents);
+        self.lifecycle.probe_files = ProbeFiles::new(probe_contents);
         self.sender_checks.stored_committed = committed;
     }
 
@@ -179,36 +186,36 @@ impl Membership {
             ClusterInput::SnapshotStored(id, size_bytes) => self.replica.snapshot_stored(id, size_bytes),
             ClusterInput::MetadataFilesLost => self.replica.replace_log(),
             ClusterInput::MetadataDiskFull => self.is_log_full = true,
-            ClusterInput::Leave => self.member.leave(now.mono_ms),
+            ClusterInput::Leave => self.lifecycle.begin_controlled_shutdown(now.mono_ms),
             _ => unreachable!("the input is for another machine"),
         }
     }
 
-    /// Handles the response to a [`MemberCall`]. An error is fatal for the node.
+    /// Handles the response to a [`MembershipCall`]. An error is fatal for the node.
     pub(crate) fn handle_response(
         &mut self,
         now: Now,
-        call: MemberCall,
+        call: MembershipCall,
         outcome: &Outcome<impl Chunk>,
         cluster: &ClusterSettings,
     ) -> Result<(), String> {
-        if matches!(call, MemberCall::Heartbeat) {
+        if matches!(call, MembershipCall::Heartbeat) {
             self.on_clock_verdict(outcome, now.mono_ms);
         }
         match call {
-            MemberCall::Quorum(id, key) => self.on_quorum_response(now, id, key, outcome),
-            MemberCall::Registration => {
+            MembershipCall::Quorum(id, key) => self.on_quorum_response(now, id, key, outcome),
+            MembershipCall::Registration => {
                 let response = outcome.read(BrokerRegistrationResponse::decode);
-                self.member.handle_registration_response(response, self.replica.image(), cluster, now.mono_ms)?;
+                self.lifecycle.handle_registration_response(response, self.replica.image(), cluster, now.mono_ms)?;
             }
-            MemberCall::Duplicate(at) => return Err(self.duplicate_id_message(&at)),
+            MembershipCall::Duplicate(at) => return Err(self.duplicate_id_message(&at)),
             // The response is ignored, because the committed metadata shows whether the registration succeeded.
-            MemberCall::ControllerRegistration => {}
-            MemberCall::Heartbeat => {
-                self.member.handle_heartbeat_response(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms)
+            MembershipCall::ControllerRegistration => {}
+            MembershipCall::Heartbeat => {
+                self.lifecycle.handle_heartbeat_response(outcome.read(BrokerHeartbeatResponse::decode), now.mono_ms)
             }
-            MemberCall::RecoveryChunk => self.on_recovery_chunk_response(now, outcome),
-            MemberCall::Probe(peer) => {
+            MembershipCall::RecoveryChunk => self.on_recovery_chunk_response(now, outcome),
+            MembershipCall::Probe(peer) => {
                 let response = outcome.read(ApiVersionsResponse::decode).ok().map(|response| response.ringlog == 1);
                 self.neighbours.probed(peer, response, probes::timeout_ms(cluster), now.mono_ms);
             }

@@ -1,7 +1,7 @@
 //! Probes of this node's log directories and [neighbours](crate::cluster::neighbours), and the node health derived from
 //! them.
 
-use super::{Context, MemberCall, Membership};
+use super::{Context, Membership, MembershipCall};
 use crate::cluster::health::{DirHealth, NodeHealth, Probed};
 use crate::cluster::links::{Call, Channel};
 use crate::cluster::neighbours::{CLIENT_SOFTWARE_NAME, Peer};
@@ -18,7 +18,7 @@ const LOG_SPACE_BYTES: u64 = 1 << 20;
 impl Membership {
     /// The next log directory to probe.
     pub(crate) fn poll_dir_probe(&mut self, timer: &mut Timer) -> Option<DirId> {
-        self.watchdog.poll(timer).inspect(|dir| self.member.probe_files.begin(*dir, self.member.epoch))
+        self.watchdog.poll(timer).inspect(|dir| self.lifecycle.probe_files.begin(*dir, self.lifecycle.epoch))
     }
 
     /// The time until the first log directory rejects produce requests, at its recent growth rate.
@@ -27,12 +27,12 @@ impl Membership {
     }
 
     pub(crate) fn probe_contents(&self, dir: DirId) -> Vec<u8> {
-        self.member.probe_files.contents(dir)
+        self.lifecycle.probe_files.contents(dir)
     }
 
     pub(crate) fn dir_probed(&mut self, now: Now, dir: DirId, result: &Probed, cluster: &ClusterSettings) {
         if matches!(result, Probed::Written(_)) {
-            self.member.probe_files.confirm(dir);
+            self.lifecycle.probe_files.confirm(dir);
         }
 
         // Without a configured quorum, it is unknown which directory holds the metadata log.
@@ -77,13 +77,13 @@ impl Membership {
         let mut health = self.watchdog.health();
         let is_merely_slow = health.is_slow && !health.has(DirHealth::Hanging);
         let election_ms = if is_merely_slow { 2 * self.replica.quorum.timeout_extension_ms() } else { 0 };
-        health.has_lost_controller = self.member.has_lost_controller(cluster, election_ms, timer);
-        health.is_fenced_for_disk = health.has(DirHealth::Hanging) && self.member.is_fenced;
+        health.has_lost_controller = self.lifecycle.has_lost_controller(cluster, election_ms, timer);
+        health.is_fenced_for_disk = health.has(DirHealth::Hanging) && self.lifecycle.is_fenced;
 
         health.unreachable = self.neighbours.unreachable();
         health.has_unreachable_peers = self.neighbours.has_unreachable_peers() && !health.has_lost_controller;
         if health.has_unreachable_peers && !cx.image.health().has_unreachable_peers {
-            self.member.request_heartbeat();
+            self.lifecycle.request_heartbeat();
             let direction = if health.unreachable.is_empty() { "from" } else { "to" };
             tracing::error!(
                 "connections {direction} the other brokers fail, so this broker gives up its leaderships and gets no new partitions. \
@@ -93,7 +93,7 @@ impl Membership {
 
         // Report a change in a log directory's health without waiting for the heartbeat interval.
         if cx.image.cluster_id().is_some() && health.dirs != cx.image.health().dirs {
-            self.member.request_heartbeat();
+            self.lifecycle.request_heartbeat();
         }
 
         let has_successor = self.replica.quorum.voters().iter().nth(1).is_some();
@@ -121,7 +121,7 @@ impl Membership {
     pub(crate) fn send_probes(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings, timer: &mut Timer) {
         while let Some(peer) = self.neighbours.poll(timer) {
             let Some(to) = cx.image.inter_broker_address(peer.0) else {
-                cx.links.fail_unroutable(MemberCall::Probe(peer));
+                cx.links.fail_unroutable(MembershipCall::Probe(peer));
                 continue;
             };
             let request = ApiVersionsRequest {
@@ -130,7 +130,13 @@ impl Membership {
             };
             let call = Call { versions: VersionRange::new(4, 4), ..Call::of(request) };
 
-            cx.links.call(&to, Channel::Probes, call, MemberCall::Probe(peer), timer.now_ms + timeout_ms(cluster) / 2);
+            cx.links.call(
+                &to,
+                Channel::Probes,
+                call,
+                MembershipCall::Probe(peer),
+                timer.now_ms + timeout_ms(cluster) / 2,
+            );
         }
     }
 }

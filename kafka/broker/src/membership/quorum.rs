@@ -12,7 +12,7 @@
 //!   surviving controller, after `ringlog cluster recover`. A node with newer metadata uploads it to that controller.
 
 use super::sender_checks::COMMITTED_METADATA_CONFLICT;
-use super::{Context, MemberCall, MemberEvent, Membership};
+use super::{Context, Membership, MembershipCall, MembershipEvent};
 use crate::Chunk;
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, CallError, Channel, Outcome};
@@ -27,7 +27,6 @@ use crate::request::Request;
 use crate::settings::ClusterSettings;
 use protocol::batch::iter_batches;
 use protocol::{ApiKey, ErrorCode, VersionRange};
-use raft::Alarm::Twin as DuplicateNodeId;
 use raft::{Alarm, LeaderAndEpoch, Quorum, ReplyTo};
 use std::sync::Arc;
 
@@ -51,7 +50,7 @@ impl Membership {
         let quorum = self.quorum();
         // While a corrupt metadata log is being fetched again, report the version that it had. Given version 0, a node
         // with an empty log would consider itself a static voter.
-        let (log_end_before_loss, lost_version) = self.lost_log;
+        let (log_end_before_loss, lost_version) = self.log_before_corruption;
         let version = if quorum.log_end() < log_end_before_loss { lost_version } else { quorum.kraft_version() };
         version.max(cluster.voters_are_in_log.into())
     }
@@ -166,8 +165,8 @@ impl Membership {
         Some(ClusterEffect::StoreSnapshot(id, bytes))
     }
 
-    /// Stages the controller's periodic work: fencing, preferred leader elections, and elections for partitions with an
-    /// empty ISR, which compare the replicas' logs. Returns whether that work was due.
+    /// Stages the controller's periodic work: fencing, preferred leader elections, and unclean recovery (KIP-966) of
+    /// partitions with an empty ISR. Returns whether that work was due.
     pub(crate) fn run_controller_tasks(
         &mut self,
         now: Now,
@@ -176,7 +175,7 @@ impl Membership {
         timer: &mut Timer,
     ) -> bool {
         // Without sessions to expire, the remaining work needs no timer, and can wait until the shard wakes anyway.
-        let has_sessions = self.member.needs_session(controller.newest());
+        let has_sessions = self.lifecycle.needs_session(controller.newest());
         let timer = if has_sessions { timer } else { &mut Timer::new(now) };
         if !timer.is_due(controller.sessions.deadline_ms()) {
             return false;
@@ -187,7 +186,7 @@ impl Membership {
         let mut plan = controller.plan();
         controller.sessions.extend_for_overload(self.replica.quorum.timeout_extension_ms(), timer.now_ms);
         let expired = controller.sessions.expire_together(plan.image(), timer.now_ms);
-        for id in expired.iter().filter(|id| plan.image().is_alive(**id)) {
+        for id in expired.iter().filter(|id| plan.image().is_unfenced(**id)) {
             marks::reached!("controller: a silent broker was fenced");
             tracing::warn!("fencing broker {id}: its heartbeats have stopped");
         }
@@ -195,8 +194,8 @@ impl Membership {
         // Store the generation counters that the expired brokers last reported for their log directories. A lower
         // counter at a later registration reveals a directory that was restored from an old copy.
         expired.iter().for_each(|id| controller.generations.store(&mut plan, *id));
-        controller.generations.review(&mut plan, timer.now_ms);
-        plan.compare_logs(&mut controller.logs, &controller.sessions, timer.now_ms);
+        controller.generations.store_if_due(&mut plan, timer.now_ms);
+        plan.run_unclean_recovery(&mut controller.replica_log_reports, &controller.sessions, timer.now_ms);
         // Record the processes with a duplicate node id.
         self.record_duplicates(&mut plan, &mut controller.rejected_registrations, timer.now_ms);
         controller.rejected_registrations.expire(&mut plan, timer.now_ms);
@@ -217,7 +216,7 @@ impl Membership {
     }
 
     /// Notifies the controller that the log is committed up to `offset`.
-    pub(crate) fn commit(&mut self, controller: &mut Controller, offset: Offset) {
+    pub(crate) fn on_committed(&mut self, controller: &mut Controller, offset: Offset) {
         if let Some((ticket, _)) = self.uncommitted.take_if(|(_, end)| *end <= offset) {
             controller.appended(ticket, Ok(()));
         }
@@ -226,11 +225,11 @@ impl Membership {
 
     /// Executes the quorum's effects until it reaches one that the caller must handle, such as a commit or a leader
     /// change, and returns that one as an event.
-    pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) -> Option<MemberEvent> {
+    pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) -> Option<MembershipEvent> {
         loop {
             let effect = match self.replica.poll(cx.now) {
                 Ok(effect) => effect?,
-                Err(error) => return Some(MemberEvent::Failed(error.to_string())),
+                Err(error) => return Some(MembershipEvent::Failed(error.to_string())),
             };
             match effect {
                 raft::Effect::Send { id, to, request } => {
@@ -263,48 +262,58 @@ impl Membership {
                     let deadline_ms = cx.now.mono_ms
                         + cluster.quorum_timeouts.request_ms
                         + self.replica.quorum.timeout_extension_ms();
-                    cx.links.call(to, channel, call, MemberCall::Quorum(id, key), deadline_ms);
+                    cx.links.call(to, channel, call, MembershipCall::Quorum(id, key), deadline_ms);
                 }
                 raft::Effect::Reply(to, reply) => {
                     let Some((origin, header)) = self.pending_requests.remove(&to.0) else {
                         unreachable!("each request has one response")
                     };
-                    return Some(MemberEvent::Respond(origin, header, reply));
+                    return Some(MembershipEvent::Respond(origin, header, reply));
                 }
-                raft::Effect::Disk(op) => return Some(MemberEvent::Disk(op)),
+                raft::Effect::Disk(op) => return Some(MembershipEvent::Disk(op)),
                 raft::Effect::Committed(offset) => {
                     // The committed metadata lists the processes that were rejected for a duplicate node id. If this
                     // process is among them, it stops voting.
                     self.apply_rejected_duplicate_nodes(cx.now, cluster);
-                    return Some(MemberEvent::Committed(Offset(offset)));
+                    return Some(MembershipEvent::Committed(Offset(offset)));
                 }
                 raft::Effect::LoadSnapshot(_) => self.apply_rejected_duplicate_nodes(cx.now, cluster),
-                raft::Effect::Leader(leader) => return Some(MemberEvent::Leader(leader)),
+                raft::Effect::Leader(leader) => return Some(MembershipEvent::Leader(leader)),
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
                     "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
                      Keep the log directories that have your records, and do not edit their cluster.id. Start the \
                      other with an empty directory: it joins",
                     cx.settings.cluster_id.as_deref().unwrap_or_default()
                 ),
-                // The leader has this node's id. If this node is a broker, it sends BrokerRegistration to that leader
-                // anyway. The controller learns of the duplicate id from the request, and rejects this process from
-                // then on.
-                raft::Effect::Alarm(DuplicateNodeId(at)) if cluster.is_broker => {
-                    let call = self.member.registration(self.replica.image(), cluster, self.replica.quorum.voters());
-                    let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
-                    cx.links.call(&at, Channel::Heartbeats, call, MemberCall::Duplicate(at.clone()), deadline_ms);
-                }
-                raft::Effect::Alarm(DuplicateNodeId(at)) => {
-                    return Some(MemberEvent::Failed(self.duplicate_id_message(&at)));
-                }
                 // This node advertises the leader's address, and would send its followers there once elected. Static
                 // voters are not affected, because their configured addresses override the advertised ones.
                 raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::DuplicateVoter)) if cluster.voters.is_empty() => {
                     let why = format!("advertised.listeners: {at} is the active controller's address; use this node's");
-                    return Some(MemberEvent::Failed(why));
+                    return Some(MembershipEvent::Failed(why));
                 }
-                raft::Effect::Alarm(alarm) => tracing::error!("controller quorum: {alarm}"),
-                raft::Effect::Stopped => return Some(MemberEvent::Stopped),
+                raft::Effect::Alarm(alarm) => match alarm.as_duplicate_node_id() {
+                    // The leader has this node's id. If this node is a broker, it sends BrokerRegistration to that
+                    // leader anyway. The controller learns of the duplicate id from the request, and rejects this
+                    // process from then on.
+                    Some(at) if cluster.is_broker => {
+                        let call = self.lifecycle.registration_request(
+                            self.replica.image(),
+                            cluster,
+                            self.replica.quorum.voters(),
+                        );
+                        let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
+                        cx.links.call(
+                            at,
+                            Channel::Heartbeats,
+                            call,
+                            MembershipCall::Duplicate(at.clone()),
+                            deadline_ms,
+                        );
+                    }
+                    Some(at) => return Some(MembershipEvent::Failed(self.duplicate_id_message(at))),
+                    None => tracing::error!("controller quorum: {alarm}"),
+                },
+                raft::Effect::Stopped => return Some(MembershipEvent::Stopped),
             }
         }
     }
@@ -338,8 +347,9 @@ impl Membership {
         let mut controller =
             Controller::new(Arc::clone(&image), 1, cx.settings.incarnation ^ u64::from(epoch.unsigned_abs()));
         controller.sessions = Sessions::new(&image, predecessor, cx.now.mono_ms);
-        if let (Some(id), Some(at)) = (predecessor, &self.controller)
-            && cx.links.is_refused(at)
+        // A refused TCP connection shows that the previous controller's process has exited.
+        if let (Some(id), Some(previous_controller)) = (predecessor, &self.controller)
+            && cx.links.is_connection_refused(previous_controller)
         {
             controller.sessions.note_exited(id);
         }
@@ -353,7 +363,7 @@ impl Membership {
             plan.abort_transaction();
         }
         plan.bootstrap();
-        plan.register_only_broker(self.member.incarnation);
+        plan.register_only_broker(self.lifecycle.incarnation);
         plan.activate();
         controller.stage(plan);
         self.rebalance_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));

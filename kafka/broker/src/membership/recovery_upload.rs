@@ -1,7 +1,7 @@
 //! A node's side of a [recovery](super::recovery) whose survivor has older metadata. The node sends its own metadata to
 //! the survivor, or keeps it and waits.
 
-use super::{Context, MemberCall, Membership};
+use super::{Context, Membership, MembershipCall};
 use crate::Chunk;
 use crate::cluster::links::{Call, Channel, Outcome};
 use crate::cluster::newest_log::MetadataChunk;
@@ -87,7 +87,7 @@ impl Membership {
             &transfer.to,
             Channel::Elections,
             call,
-            MemberCall::RecoveryChunk,
+            MembershipCall::RecoveryChunk,
             cx.now.mono_ms + CONTROLLER_WAIT_MS,
         );
     }

@@ -91,7 +91,7 @@ impl Membership {
         SenderInfo {
             origin: self.replica.origin.id,
             committed: self.committed_end(),
-            processes: self.member.processes().take(PROCESSES_MAX).collect(),
+            processes: self.lifecycle.incarnation_ids().take(PROCESSES_MAX).collect(),
             address: listener.map(|it| it.advertised.to_string()),
         }
     }
@@ -233,7 +233,7 @@ impl Membership {
         let detected = if is_rejected {
             Some((this, sender.processes))
         } else if id == image.settings().node_id {
-            self.member.processes().all(|own| own != process).then_some((this, Vec::new()))
+            self.lifecycle.incarnation_ids().all(|own| own != process).then_some((this, Vec::new()))
         } else {
             let controller = image.members().controllers.get(&id).map(|it| it.incarnation_id);
             let end = OffsetAndEpoch { epoch: position.last_fetched_epoch, offset: position.fetch_offset };
@@ -268,7 +268,7 @@ impl Membership {
             attempts.reject(plan, duplicate, &earlier, now_ms);
         }
         if self.sender_checks.is_rejected {
-            duplicates::readmit(plan, &Vec::from_iter(self.member.processes()));
+            duplicates::readmit(plan, &Vec::from_iter(self.lifecycle.incarnation_ids()));
         }
     }
 
@@ -276,8 +276,8 @@ impl Membership {
     pub(super) fn apply_rejected_duplicate_nodes(&mut self, now: Now, cluster: &ClusterSettings) {
         let image = self.replica.image();
         let (id, refused) = (image.settings().node_id, image.duplicates());
-        let is_rejected =
-            !refused.is_empty() && duplicates::is_rejected(image, id, &Vec::from_iter(self.member.processes()));
+        let is_rejected = !refused.is_empty()
+            && duplicates::is_rejected(image, id, &Vec::from_iter(self.lifecycle.incarnation_ids()));
         if is_rejected && !self.sender_checks.is_rejected && !cluster.is_broker {
             tracing::error!(
                 "this log directory was refused as a duplicate of controller {id}, so this node does not vote; give each node a \

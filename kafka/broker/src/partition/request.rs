@@ -139,6 +139,23 @@ pub struct TxnMarkerParams {
     pub may_be_stale: bool,
 }
 
+impl TxnMarkerParams {
+    pub(crate) fn new(
+        producer_id: i64,
+        epoch: i16,
+        marker: Marker,
+        bumps_epoch: bool,
+        checks_coordinator_epoch: bool,
+    ) -> Self {
+        Self { producer_id, epoch, marker, bumps_epoch, may_be_stale: checks_coordinator_epoch }
+    }
+
+    /// Whether the partition rejects the marker if it has seen a higher coordinator epoch for this producer.
+    pub(crate) fn checks_coordinator_epoch(&self) -> bool {
+        self.may_be_stale
+    }
+}
+
 /// A Produce request's `acks`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {

@@ -36,8 +36,8 @@ impl Connections {
     pub(super) fn follow_brokers(&mut self, old: &MetadataImage, new: &MetadataImage, now_ms: u64) {
         // If this node has just been unfenced, it is itself a broker that was missing from Metadata responses.
         let me = new.settings().node_id;
-        let has_returned = !old.is_alive(me) && new.is_alive(me) && new.members().brokers.len() > 1;
-        if !has_returned && old.members().brokers.keys().all(|id| !old.is_alive(*id) || new.is_alive(*id)) {
+        let has_returned = !old.is_unfenced(me) && new.is_unfenced(me) && new.members().brokers.len() > 1;
+        if !has_returned && old.members().brokers.keys().all(|id| !old.is_unfenced(*id) || new.is_unfenced(*id)) {
             return;
         }
 

@@ -198,15 +198,12 @@ impl<S: Storage> Broker<S> {
             return;
         };
 
-        let params = TxnMarkerParams {
-            producer_id: markers.producer_id,
-            epoch: markers.epoch,
-            marker: Marker { is_commit: markers.is_commit, coordinator_epoch },
-            bumps_epoch: markers.version >= TRANSACTION_VERSION_2,
-            // `may_be_stale` makes the partition check the marker's coordinator epoch. Only a cluster with other
-            // brokers can have a newer coordinator, so a single node skips the check.
-            may_be_stale: self.image.has_peers(),
-        };
+        let marker = Marker { is_commit: markers.is_commit, coordinator_epoch };
+        let bumps_epoch = markers.version >= TRANSACTION_VERSION_2;
+        // Only a cluster with other brokers can have a newer coordinator.
+        let checks_coordinator_epoch = self.image.has_peers();
+        let params =
+            TxnMarkerParams::new(markers.producer_id, markers.epoch, marker, bumps_epoch, checks_coordinator_epoch);
 
         let mut by_leader = self.coordinators.transactions.route_markers(self.now, &self.image, markers);
         if let Some(local) = by_leader.remove(&self.settings.node_id) {

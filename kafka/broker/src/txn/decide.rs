@@ -36,10 +36,10 @@ pub(super) enum Decision {
 pub(super) fn decide(txn: Option<&Transaction>, request: &TxnRequest, context: &mut DecisionContext<'_>) -> Decision {
     assert!(txn.is_none_or(|it| !it.state.is_prepared()), "a request never changes a decided transaction");
     let decided = match (request, txn) {
-        (&TxnRequest::Init { timeout_ms, current }, _) => init(txn, timeout_ms, current, context),
+        (&TxnRequest::Init { timeout_ms, current }, _) => init_producer_id(txn, timeout_ms, current, context),
         (_, None) => Err(ErrorCode::InvalidProducerIdMapping),
         (TxnRequest::Add { producer, partitions, version }, Some(txn)) => {
-            txn.check_producer(*producer).map(|()| add(txn, partitions, *version, context.now_ms))
+            txn.check_producer(*producer).map(|()| add_partitions(txn, partitions, *version, context.now_ms))
         }
         (TxnRequest::Verify { producer, partitions }, Some(txn)) => txn.check_producer(*producer).map(|()| {
             let missing = partitions
@@ -48,14 +48,14 @@ pub(super) fn decide(txn: Option<&Transaction>, request: &TxnRequest, context: &
             Decision::Respond(Ok(TxnOutcome::Verified { missing: missing.cloned().collect_set() }))
         }),
         (&TxnRequest::End { producer, is_commit, version }, Some(txn)) => {
-            end(txn, producer, is_commit, version, context)
+            end_txn(txn, producer, is_commit, version, context)
         }
     };
     decided.unwrap_or_else(|code| Decision::Respond(Err(code)))
 }
 
 /// InitProducerId. `current` is the producer id and epoch of a producer that requests an epoch bump (KIP-360).
-fn init(
+fn init_producer_id(
     txn: Option<&Transaction>,
     timeout_ms: i32,
     current: Option<(i64, i16)>,
@@ -80,7 +80,7 @@ fn init(
 
     // The previous producer's transaction must be aborted before the new one gets an epoch.
     if let Some(ongoing) = txn.filter(|txn| txn.state == State::Ongoing) {
-        return Ok(fence(ongoing, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
+        return Ok(fence_and_abort(ongoing, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
     }
     // A request without a producer id and epoch comes from a new producer instance. The previous epoch is then not
     // remembered, so that the old instance cannot obtain the new epoch by retrying InitProducerId.
@@ -111,7 +111,7 @@ fn init(
 }
 
 /// AddPartitionsToTxn and AddOffsetsToTxn. The first partition begins the transaction.
-fn add(txn: &Transaction, partitions: &[TopicPartition], version: i16, now_ms: i64) -> Decision {
+fn add_partitions(txn: &Transaction, partitions: &[TopicPartition], version: i16, now_ms: i64) -> Decision {
     let is_ongoing = txn.state == State::Ongoing;
     if is_ongoing && partitions.iter().all(|topic_partition| txn.partitions.contains(topic_partition)) {
         return Decision::Respond(Ok(TxnOutcome::Added));
@@ -129,7 +129,7 @@ fn add(txn: &Transaction, partitions: &[TopicPartition], version: i16, now_ms: i
 }
 
 /// EndTxn. The response is sent once the prepare record is durable, without waiting for the markers.
-fn end(
+fn end_txn(
     txn: &Transaction,
     producer: (i64, i16),
     is_commit: bool,
@@ -161,7 +161,7 @@ fn end(
         // With replication between regions, this cluster becomes read-only in a failover. The region that takes over
         // aborts all open transactions, so this one must not commit any.
         State::Ongoing if is_commit && context.settings.is_read_only => {
-            return Ok(fence(txn, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
+            return Ok(fence_and_abort(txn, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
         }
         State::Ongoing => {}
         // With transaction version 2, an abort is valid without an ongoing transaction: the producer's requests may
@@ -173,24 +173,27 @@ fn end(
     }
 
     // The response carries the producer id and epoch for the next transaction.
-    Ok(prepare(txn, is_commit, version, bumps_epoch, context).map_or(Decision::NeedsProducerId, |next| {
-        let (producer_id, epoch) = next.next_producer();
-        Decision::Write(next, TxnOutcome::Producer(producer_id, epoch))
-    }))
+    Ok(prepare_commit_or_abort(txn, is_commit, version, bumps_epoch, context).map_or(
+        Decision::NeedsProducerId,
+        |next| {
+            let (producer_id, epoch) = next.next_producer();
+            Decision::Write(next, TxnOutcome::Producer(producer_id, epoch))
+        },
+    ))
 }
 
 /// Aborts an ongoing transaction, and fences its producer with an epoch bump. Returns `None` if that needs a new
 /// producer id and none is available.
-pub(super) fn fence(ongoing: &Transaction, context: &mut DecisionContext<'_>) -> Option<Transaction> {
+pub(super) fn fence_and_abort(ongoing: &Transaction, context: &mut DecisionContext<'_>) -> Option<Transaction> {
     assert_eq!(ongoing.state, State::Ongoing, "only an open transaction is aborted by the coordinator");
     let bumps_epoch = !marks::injected_bug!("coordinator: abort without raising the epoch");
     let version =
         if context.settings.feature_level >= TRANSACTION_VERSION_2 && bumps_epoch { TRANSACTION_VERSION_2 } else { 0 };
-    prepare(ongoing, false, version, bumps_epoch, context)
+    prepare_commit_or_abort(ongoing, false, version, bumps_epoch, context)
 }
 
 /// The `PrepareCommit` or `PrepareAbort` state. Returns `None` if it needs a new producer id and none is available.
-fn prepare(
+fn prepare_commit_or_abort(
     txn: &Transaction,
     is_commit: bool,
     version: i16,

@@ -76,7 +76,7 @@ impl Entry {
     }
 
     /// The state against which requests are evaluated. It may not be durable yet.
-    pub(super) fn newest(&self) -> Option<&Transaction> {
+    pub(super) fn newest_state(&self) -> Option<&Transaction> {
         self.writes.back().map_or(&self.replicated, |write| &write.state).as_ref()
     }
 

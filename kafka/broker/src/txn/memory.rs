@@ -14,7 +14,7 @@ impl TxnCoordinator {
     /// error message, and librdkafka retries every code that is not about authorization, fencing or the timeout
     /// (`rd_kafka_idemp_check_error`). If open transactions use the memory, the error is the retriable
     /// COORDINATOR_NOT_AVAILABLE.
-    pub(super) fn admit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
+    pub(super) fn check_memory_limit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
         let bytes = ID_BYTES + id.len() + self.memory.max() / PARTITION_MEMORY_DIVISOR;
         // An oversized id must also fit the separate memory budget for such names.
         let is_short_enough = self.oversized_names.has_room_for(id);

@@ -69,7 +69,7 @@ impl TxnCoordinator {
     /// Evaluates a request against the id's newest state. The request then fails, is held, or gets its response once
     /// that state is durable.
     fn handle_request(&mut self, id: &TxnId, pending: PendingTxnRequest) {
-        if let Err(code) = self.partition_for(id).and_then(|_| self.admit(id, &pending.request)) {
+        if let Err(code) = self.partition_for(id).and_then(|_| self.check_memory_limit(id, &pending.request)) {
             return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, Err(code)));
         }
 
@@ -84,10 +84,10 @@ impl TxnCoordinator {
         }
 
         // The next transaction must not begin until every partition has the previous one's marker.
-        let txn = entry.and_then(|entry| entry.newest());
+        let txn = entry.and_then(|entry| entry.newest_state());
         if txn.is_some_and(|txn| txn.state.is_prepared()) {
             marks::reached!("coordinator: a request waited for the end of a transaction");
-            return self.hold(id, pending);
+            return self.delay_request(id, pending);
         }
 
         // `decide` changes no state, except that it may allocate a producer id.
@@ -111,7 +111,7 @@ impl TxnCoordinator {
                     // The injected bug: return an error from cached state, without confirming leadership.
                     && !marks::injected_bug!("coordinator: skip the leadership check")
                 {
-                    self.write(id, txn.cloned());
+                    self.write_state(id, txn.cloned());
                 }
                 response
             }
@@ -127,17 +127,17 @@ impl TxnCoordinator {
                     let refusal = Err(ErrorCode::CoordinatorNotAvailable);
                     return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, refusal));
                 }
-                self.write(id, Some(next));
+                self.write_state(id, Some(next));
                 Ok(outcome)
             }
             Decision::AbortFirst(next) => {
                 assert_eq!(next.state, State::PrepareAbort, "the request waits for an abort to complete");
-                self.write(id, Some(next));
-                return self.hold(id, pending);
+                self.write_state(id, Some(next));
+                return self.delay_request(id, pending);
             }
             Decision::NeedsProducerId => {
                 self.request_producer_ids();
-                return self.hold(id, pending);
+                return self.delay_request(id, pending);
             }
         };
 
@@ -156,7 +156,7 @@ impl TxnCoordinator {
     }
 
     /// Makes a request wait, or fails it if too many wait for this id.
-    fn hold(&mut self, id: &TxnId, pending: PendingTxnRequest) {
+    fn delay_request(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         let held = self.held.entry(id.clone()).or_default();
         if held.len() >= HELD_MAX {
             return self

@@ -1,10 +1,11 @@
 //! The transaction coordinator as its shard sees it: checks against the metadata, the routing of markers, and the [`Coordinator`]
 //! interface.
 //!
-//! After taking a partition of `__transaction_state` over from a running Kafka broker, the coordinator makes producers
-//! wait 1 s. Otherwise that broker, whose metadata may be stale, could still act as the coordinator and fail their
-//! EndTxn with `INVALID_TXN_STATE`. When the coordinator moves from one Kafka broker to another, EndTxn can still fail
-//! with that error, as in any Kafka cluster, and that transaction does not commit.
+//! After taking a partition of `__transaction_state` over from a running Kafka broker, the coordinator returns
+//! `COORDINATOR_LOAD_IN_PROGRESS` to AddPartitionsToTxn and AddOffsetsToTxn for 1 s. Otherwise that broker, whose
+//! metadata may be stale, could still act as the coordinator and fail the producer's EndTxn with `INVALID_TXN_STATE`.
+//! When the coordinator moves from one Kafka broker to another, EndTxn can still fail with that error, as in any Kafka
+//! cluster, and that transaction does not commit.
 
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::TAKEOVER_GRACE_MS;
@@ -60,7 +61,8 @@ impl Transactions {
         }
     }
 
-    /// Passes a request on to the coordinator. Fails at once if this shard's metadata image is too old for the request.
+    /// Passes a request on to the coordinator. Fails at once with `COORDINATOR_LOAD_IN_PROGRESS` if this shard's
+    /// metadata image is too old for the request, or if the request adds partitions just after a takeover from Kafka.
     /// `image.version()` is the offset up to which the image reflects the metadata log.
     pub(crate) fn submit(
         &mut self,
@@ -72,7 +74,7 @@ impl Transactions {
         let is_unknown = |topic_partition: &TopicPartition| {
             image.topic(&topic_partition.topic).and_then(|topic| topic.partition(topic_partition.partition)).is_none()
         };
-        let is_behind = match &operation {
+        let must_retry = match &operation {
             TxnOperation::Request(id, TxnRequest::Add { .. }) if self.is_in_takeover_grace(now, image, id) => true,
             // A partition that is missing from the metadata would be treated as deleted, and get no marker.
             TxnOperation::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
@@ -81,7 +83,7 @@ impl Transactions {
             TxnOperation::List(filter) => image.version() < filter.metadata_offset,
             _ => false,
         };
-        if is_behind {
+        if must_retry {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         self.coordinator.handle_operation(now, reply_to, operation);

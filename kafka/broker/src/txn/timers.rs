@@ -2,7 +2,7 @@
 //! timed out, and expire idle transactional ids.
 
 use super::coordinator::{TxnCoordinator, TxnOutput};
-use super::decide::{DecisionContext, fence};
+use super::decide::{DecisionContext, fence_and_abort};
 use super::state::{State, TxnId};
 use crate::Now;
 use crate::coordinator::Load;
@@ -82,13 +82,13 @@ impl TxnCoordinator {
     fn abort_timed_out(&mut self) {
         let due = self.ids_where(|_, entry| {
             // The maximum timeout marks a two-phase commit, which an external coordinator decides (KIP-939).
-            entry.newest().is_some_and(|it| it.state == State::Ongoing && it.timeout_ms != i32::MAX)
+            entry.newest_state().is_some_and(|it| it.state == State::Ongoing && it.timeout_ms != i32::MAX)
                 && (entry.abort_ms < self.now.mono_ms || self.settings.is_read_only)
                 && self.partitions.get(&entry.partition) == Some(&Load::Done)
         });
         for id in due {
             let entry = &self.entries[&id];
-            let Some(ongoing) = entry.newest() else { continue };
+            let Some(ongoing) = entry.newest_state() else { continue };
             if entry.abort_ms < self.now.mono_ms {
                 tracing::info!(
                     "the transaction of {id:?} is aborted: its transaction.timeout.ms of {} has expired",
@@ -104,21 +104,21 @@ impl TxnCoordinator {
                 producer_ids: &mut self.producer_ids,
                 now_ms: self.now.wall_ms,
             };
-            let aborted = fence(ongoing, context);
+            let aborted = fence_and_abort(ongoing, context);
             marks::reached!("coordinator: a transaction timed out");
-            if aborted.is_some() { self.write(&id, aborted) } else { self.request_producer_ids() }
+            if aborted.is_some() { self.write_state(&id, aborted) } else { self.request_producer_ids() }
         }
     }
 
     /// Writes a tombstone for each id that has been idle for `transactional.id.expiration.ms`.
     fn expire_idle_ids(&mut self) {
         let expired = self.ids_where(|_, entry| {
-            entry.newest().is_some_and(|it| {
+            entry.newest_state().is_some_and(|it| {
                 matches!(it.state, State::Empty | State::CompleteCommit | State::CompleteAbort)
                     && self.now.wall_ms.saturating_sub(it.updated_ms) >= self.settings.expiration_ms
             })
         });
-        expired.iter().for_each(|id| self.write(id, None));
+        expired.iter().for_each(|id| self.write_state(id, None));
     }
 }
 

@@ -11,33 +11,33 @@ use protocol::ErrorCode;
 
 impl TxnCoordinator {
     /// Makes `state` the id's newest state, and queues its record for [`TxnCoordinator::poll`].
-    pub(super) fn write(&mut self, id: &TxnId, state: Option<Transaction>) {
-        self.stage(id, state, 0);
+    pub(super) fn write_state(&mut self, id: &TxnId, state: Option<Transaction>) {
+        self.queue_state_record(id, state, 0);
         self.unsubmitted.push_back(id.clone());
     }
 
-    /// Like [`TxnCoordinator::write`], but defers a record that no response waits for. The id's next record may replace
-    /// it, which saves a flush.
+    /// Like [`TxnCoordinator::write_state`], but defers a record that no response waits for. The id's next record may
+    /// replace it, which saves a flush.
     pub(super) fn write_deferred(&mut self, id: &TxnId, state: Option<Transaction>) {
         assert!(
             state.as_ref().is_some_and(|it| matches!(it.state, State::CompleteCommit | State::CompleteAbort)),
             "only a completion record is deferred"
         );
         let due_ms = self.now.mono_ms + DEFER_MS;
-        self.stage(id, state, due_ms);
+        self.queue_state_record(id, state, due_ms);
         self.deferred.push_back((due_ms, id.clone()));
     }
 
-    fn stage(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
+    fn queue_state_record(&mut self, id: &TxnId, state: Option<Transaction>, due_ms: u64) {
         let Ok(partition) = self.partition_for(id) else { return };
         let entry = self.entries.entry(id.clone()).or_insert_with(|| {
             Entry::new(id, partition, None, [&self.memory, &self.partition_memory], &self.oversized_names)
         });
-        assert_transition(entry.newest(), state.as_ref());
+        assert_transition(entry.newest_state(), state.as_ref());
 
         // The timeout runs from the transaction's first partition. Adding more does not extend it.
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
-        if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest().filter(is_open).is_none()) {
+        if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest_state().filter(is_open).is_none()) {
             entry.abort_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
         }
 

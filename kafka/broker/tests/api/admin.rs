@@ -360,7 +360,7 @@ fn an_idle_node_sleeps_and_never_fences_itself() {
     }
     for broker in &world.brokers {
         assert!(broker.next_deadline() > Some(world.now.mono_ms));
-        assert_eq!((broker.image().is_alive(1), broker.image().version()), (true, version));
+        assert_eq!((broker.image().is_unfenced(1), broker.image().version()), (true, version));
     }
 }
 

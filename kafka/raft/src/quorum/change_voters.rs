@@ -109,7 +109,7 @@ impl Quorum {
     /// Upgrades `kraft.version` to 1, which writes the static voters to the log with the directory ids that they have
     /// reported. Returns the offset that must be committed for the upgrade to be complete.
     pub fn upgrade_kraft_version(&mut self, now: Now) -> Result<i64, VoterChangeError> {
-        self.event(now, |quorum| {
+        self.handle_event(now, |quorum| {
             let reported = &quorum.ready_leader()?.reported_voters;
             if quorum.kraft_version() == 0 {
                 let own = quorum.local_voter();
@@ -121,7 +121,7 @@ impl Quorum {
                 let voters = voters.and_then(|voters| VoterSet::new(voters).ok()).ok_or(NOT_ALL_READY)?;
                 if let Role::Leader(leader) = &mut quorum.role {
                     for (old, new) in quorum.log.voters().iter().zip(voters.iter()) {
-                        leader.replicas.rename(old.key, new.key);
+                        leader.replicas.replace_key(old.key, new.key);
                     }
                 }
                 quorum.append_control(quorum.control_batch().kraft_version(1).voters(&voters));
@@ -134,7 +134,7 @@ impl Quorum {
     ///
     /// Call it until it returns true, which means that a voter set without `id` is committed.
     pub fn retire_voter(&mut self, now: Now, id: i32) -> Result<bool, VoterChangeError> {
-        self.event(now, |quorum| {
+        self.handle_event(now, |quorum| {
             let Ok(leader) = quorum.ready_leader() else { return Ok(false) };
             let Some(key) = quorum.voters().by_id(id).map(|voter| voter.key) else { return Ok(true) };
 
@@ -171,7 +171,9 @@ impl Quorum {
         let Role::Leader(leader) = &mut self.role else { return };
         let probing = leader.change.take_if(|change| matches!(change.step, Step::Probe(_)));
         if let Some(Change { requester, step: Step::Probe(voter) }) = probing {
-            let step = versions.ok_or(UNREACHABLE).and_then(|versions| self.admit(requester.kind, voter, versions));
+            let step = versions
+                .ok_or(UNREACHABLE)
+                .and_then(|versions| self.append_probed_voter(requester.kind, voter, versions));
             self.await_step(requester, step);
         }
     }
@@ -253,7 +255,7 @@ impl Quorum {
         if self.voters().iter().any(|voter| voter.key.id == key.id || voter.key.directory_id == key.directory_id) {
             return Err(DUPLICATE);
         }
-        self.probe(Voter { key, endpoints, kraft_versions: 0..=0 })
+        self.send_api_versions(Voter { key, endpoints, kraft_versions: 0..=0 })
     }
 
     fn remove_voter(&mut self, key: ReplicaKey) -> Result<Step, VoterChangeError> {
@@ -298,11 +300,11 @@ impl Quorum {
             leader.reported_voters.insert(key.id, voter);
             return Ok(Step::Nothing);
         }
-        if is_unchanged { Ok(Step::Nothing) } else { self.probe(voter) }
+        if is_unchanged { Ok(Step::Nothing) } else { self.send_api_versions(voter) }
     }
 
     /// Sends ApiVersions to the voter's new address, so that an unreachable endpoint never enters the voter set.
-    fn probe(&mut self, voter: Voter) -> Result<Step, VoterChangeError> {
+    fn send_api_versions(&mut self, voter: Voter) -> Result<Step, VoterChangeError> {
         let to = voter.endpoints.address(&self.config.listener).ok_or(NO_LISTENER)?.clone();
         // If another voter has this address, that voter would respond to the probe. So reject the leader's own address,
         // and for a new voter also the address of a caught-up voter. Other addresses are allowed: a dead voter's
@@ -321,7 +323,7 @@ impl Quorum {
     }
 
     /// Appends the voter set with the entry of a voter that has responded to the probe.
-    fn admit(
+    fn append_probed_voter(
         &mut self,
         kind: Kind,
         mut voter: Voter,

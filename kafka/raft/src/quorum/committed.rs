@@ -7,7 +7,7 @@
 
 use super::{Quorum, State};
 use crate::clock::Now;
-use crate::forced::EPOCH_GAP;
+use crate::forced::FORCED_RECOVERY_EPOCH_INCREMENT;
 use crate::log::{Comparison, OffsetAndEpoch};
 
 impl Quorum {
@@ -27,7 +27,7 @@ impl Quorum {
     /// whose logs are.
     pub fn learn_committed(&mut self, now: Now, end: OffsetAndEpoch) {
         if end > self.known_committed_end.max(self.log.end()) {
-            self.event(now, |quorum| {
+            self.handle_event(now, |quorum| {
                 quorum.record_committed_end(end);
                 quorum.withdraw_candidacy();
             });
@@ -48,8 +48,13 @@ impl Quorum {
     pub fn is_leader_missing_committed(&self, epoch: i32, end: OffsetAndEpoch) -> bool {
         self.state() == State::Leader
             && epoch <= self.election_state.epoch
-            && self.election_state.epoch.saturating_sub(end.epoch) < EPOCH_GAP / 2
+            && !self.has_forced_recovery_since(end.epoch)
             && self.diverges_from(end)
+    }
+
+    /// Whether the epoch has risen so far since `epoch` that a forced recovery, and not elections, must be the cause.
+    fn has_forced_recovery_since(&self, epoch: i32) -> bool {
+        self.election_state.epoch.saturating_sub(epoch) >= FORCED_RECOVERY_EPOCH_INCREMENT / 2
     }
 
     /// Whether a log that ends at `end` has records that this one lacks. Returns false if only a snapshot covers `end`.
@@ -60,7 +65,7 @@ impl Quorum {
     /// Suspends or resumes voting and candidacy. The host suspends them while another process has this node's identity.
     pub fn abstain(&mut self, now: Now, is_abstaining: bool) {
         if is_abstaining != self.is_abstaining {
-            self.event(now, |quorum| {
+            self.handle_event(now, |quorum| {
                 quorum.is_abstaining = is_abstaining;
                 quorum.withdraw_candidacy();
             });

@@ -129,7 +129,7 @@ impl Quorum {
     /// Handles a Vote request. The response is withheld until the vote is durable.
     pub(super) fn on_vote(&mut self, origin: &Origin, request: &VoteRequest<'_>) -> Result<(), ErrorCode> {
         let partition_request = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
-        let vote = self.vote(request.voter_id, partition_request);
+        let vote = self.decide_vote(request.voter_id, partition_request);
         let leader = self.leader_for(origin, partition_request.replica_id);
         let partition = PartitionResult {
             partition_index: 0,
@@ -146,7 +146,7 @@ impl Quorum {
 
     /// Decides a vote or pre-vote. Neither node has to be in this replica's voter set, because the requester's log may
     /// have a newer one.
-    fn vote(&mut self, voter_id: i32, request: &PartitionData) -> Result<Vote, ErrorCode> {
+    fn decide_vote(&mut self, voter_id: i32, request: &PartitionData) -> Result<Vote, ErrorCode> {
         let requester = ReplicaKey { id: request.replica_id, directory_id: request.replica_directory_id };
         let requester_end = OffsetAndEpoch { epoch: request.last_offset_epoch, offset: request.last_offset };
         self.check_sender(requester.id, request.replica_epoch)?;

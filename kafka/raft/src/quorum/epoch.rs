@@ -153,7 +153,7 @@ impl Quorum {
     fn accept_leader(&mut self, id: i32, epoch: i32, endpoints: Endpoints) -> Result<(), ErrorCode> {
         self.check_sender(id, epoch)?;
         if let Err(alarm) = self.observe_leader(epoch, Some(id)) {
-            self.alarm(alarm);
+            self.raise_alarm(alarm);
             return Err(ErrorCode::UnknownServerError);
         }
 

@@ -203,7 +203,7 @@ impl Quorum {
             self.follower().snapshot.take().filter(is_next_chunk).ok_or(Alarm::Malformed(from))?.read(chunk)?;
         self.disk.push(DiskOp::WriteSnapshot { position, bytes: chunk.to_vec() }, Completion::Nothing);
         if reader.position() == size_bytes {
-            self.install(reader.finish()?);
+            self.install_snapshot(reader.finish()?);
         } else {
             self.follower().snapshot = Some(reader);
         }

@@ -54,7 +54,7 @@ impl Quorum {
     /// The batch is committed if [`Effect::Committed`](crate::Effect) reaches that offset before the next
     /// `Effect::Leader`. Otherwise only the log shows whether it survived.
     pub fn append(&mut self, now: Now, epoch: i32, mut batch: Vec<u8>) -> Result<i64, AppendError> {
-        self.event(now, |quorum| {
+        self.handle_event(now, |quorum| {
             if epoch != quorum.election_state.epoch || !quorum.may_append() {
                 return Err(AppendError::NotLeader(epoch));
             }

@@ -177,7 +177,7 @@ impl Quorum {
         if !log_matches_snapshot {
             quorum.disk.push(DiskOp::Reset(start_offset), Completion::Nothing);
         }
-        quorum.event(now, Self::resume);
+        quorum.handle_event(now, Self::initialize_role);
         Ok(quorum)
     }
 
@@ -240,7 +240,7 @@ impl Quorum {
 
     /// Enables [`Config::auto_join`] at run time.
     pub fn join(&mut self, now: Now) {
-        self.event(now, |quorum| quorum.wants_to_join = !quorum.config.endpoints.is_empty());
+        self.handle_event(now, |quorum| quorum.wants_to_join = !quorum.config.endpoints.is_empty());
     }
 
     /// Like [`Quorum::join`], but also if this replica has been removed from the voters.
@@ -262,7 +262,7 @@ impl Quorum {
     /// Reports that one of the host's own flushes on the log's disk took `latency_ms`. That keeps the timeout
     /// extension current while the log is idle.
     pub fn handle_flush_latency(&mut self, now: Now, latency_ms: u64) {
-        self.event(now, |quorum| quorum.timeout_extension.flush_measured(now.mono_ms, latency_ms));
+        self.handle_event(now, |quorum| quorum.timeout_extension.flush_measured(now.mono_ms, latency_ms));
     }
 
     /// The next effect for the host to execute.
@@ -276,7 +276,7 @@ impl Quorum {
 
     /// Handles a request that arrived on `listener`.
     pub fn handle_request(&mut self, now: Now, reply_to: ReplyTo, listener: &str, request: &Request<'_>) {
-        self.event(now, |quorum| {
+        self.handle_event(now, |quorum| {
             if let Err(error) = quorum.dispatch(Origin { reply_to, listener: listener.to_owned() }, request) {
                 quorum.reply(reply_to, request.error_response(error));
             }
@@ -285,18 +285,18 @@ impl Quorum {
 
     /// Handles the expiry of the timer. An early call is harmless.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.event(now, |_| {});
+        self.handle_event(now, |_| {});
     }
 
     /// Reports that the host has applied all records below `end_offset`, which must have been reported as committed.
     pub fn handle_applied(&mut self, now: Now, end_offset: i64) {
         assert!(end_offset <= self.committed_offset, "the host applied records that are not committed");
-        self.event(now, |quorum| quorum.applied_offset = quorum.applied_offset.max(end_offset));
+        self.handle_event(now, |quorum| quorum.applied_offset = quorum.applied_offset.max(end_offset));
     }
 
     /// Resigns if this node is the leader, and asks the most up-to-date voter to start an election immediately.
     pub fn resign(&mut self, now: Now) {
-        self.event(now, |quorum| {
+        self.handle_event(now, |quorum| {
             if quorum.state() == State::Leader {
                 quorum.become_resigned();
             }
@@ -306,7 +306,7 @@ impl Quorum {
     /// Resigns and never becomes a candidate again. The shutdown ends with [`Effect::Stopped`]. A leader stays to vote
     /// until it knows its successor, for at most two election timeouts.
     pub fn shut_down(&mut self, now: Now) {
-        self.event(now, |quorum| {
+        self.handle_event(now, |quorum| {
             match quorum.state() {
                 _ if quorum.shutdown != Shutdown::NotRequested => return,
                 State::Leader => quorum.become_resigned(),
@@ -340,7 +340,7 @@ impl Quorum {
     }
 
     /// Handles one event, then does everything that has become possible or due.
-    fn event<T>(&mut self, now: Now, handle: impl FnOnce(&mut Self) -> T) -> T {
+    fn handle_event<T>(&mut self, now: Now, handle: impl FnOnce(&mut Self) -> T) -> T {
         // Each deadline that is still pending registers itself again below, through `Clock::is_due`.
         (self.clock.now, self.clock.wake_ms) = (now, None);
         let result = handle(self);
@@ -387,7 +387,7 @@ impl Quorum {
         assert!(self.committed_offset <= self.high_watermark, "records above the high watermark were committed");
         assert!(self.high_watermark <= log_end.offset, "the high watermark is beyond the log end");
 
-        // The role must agree with `election_state`, from which `resume` derives the role after a restart.
+        // The role must agree with `election_state`, from which `initialize_role` derives the role after a restart.
         let leader_id = self.election_state.leader_id;
         let has_voted_for_itself = self.election_state.voted.is_some_and(|voted| voted.matches(local));
         let is_consistent = match self.state() {
@@ -462,7 +462,7 @@ impl Quorum {
     }
 
     /// Raises an alarm. Retries hit the same fault repeatedly, so duplicates are rate-limited.
-    fn alarm(&mut self, alarm: Alarm) {
+    fn raise_alarm(&mut self, alarm: Alarm) {
         self.alarms.retain(|(_, until_ms)| *until_ms > self.clock.now.mono_ms);
         if self.alarms.len() < ALARMS_MAX && self.alarms.iter().all(|(raised, _)| *raised != alarm) {
             self.alarms.push((alarm.clone(), self.clock.after(ALARM_INTERVAL_MS)));

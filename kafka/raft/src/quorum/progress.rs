@@ -21,7 +21,7 @@ pub(super) struct Progress {
 
 impl Progress {
     /// Records a fetch offset. It can decrease, because a static voter can return with an empty disk (KAFKA-12181).
-    pub(super) fn acknowledge(&mut self, now: Now, end_offset: i64, leader_end_offset: i64) {
+    pub(super) fn update_fetch_offset(&mut self, now: Now, end_offset: i64, leader_end_offset: i64) {
         assert!(end_offset <= leader_end_offset, "a replica acknowledges records that the leader lacks");
         match self.last_fetch_leader_end.replace((leader_end_offset, now)) {
             _ if end_offset >= leader_end_offset => self.caught_up = Some(now),
@@ -63,7 +63,7 @@ impl Replicas {
     }
 
     /// Moves a static voter's progress to the key that includes its directory id.
-    pub(super) fn rename(&mut self, old: ReplicaKey, new: ReplicaKey) {
+    pub(super) fn replace_key(&mut self, old: ReplicaKey, new: ReplicaKey) {
         if let Some(Progress { fetched, .. }) = self.0.remove(&old) {
             // It is unknown which disk acknowledged the offsets, so only the time of the last fetch is kept.
             self.0.insert(new, Progress { fetched, ..Progress::default() });

@@ -5,7 +5,7 @@ use protocol::ErrorCode;
 
 use super::{Quorum, State};
 use crate::clock::Now;
-use crate::effect::Alarm::{self, Twin as DuplicateNodeId};
+use crate::effect::Alarm;
 use crate::in_flight::{Failure, RequestId, RequestKind};
 use crate::message::{Response, error_of, metadata_partition};
 use crate::voters::Address;
@@ -29,7 +29,7 @@ impl CurrentLeader {
 impl Quorum {
     /// Handles the response to an [`Effect::Send`](crate::Effect::Send), or its failure. A late one is ignored.
     pub fn handle_response(&mut self, now: Now, id: RequestId, response: Result<Response<'_>, Failure>) {
-        self.event(now, |quorum| {
+        self.handle_event(now, |quorum| {
             let Some((kind, from)) = quorum.in_flight.finish(id) else { return };
             let handled = match &response {
                 Ok(response) => quorum.on_response(kind, from, response),
@@ -41,7 +41,7 @@ impl Quorum {
                 }
             };
             if let Err(alarm) = handled {
-                quorum.alarm(alarm);
+                quorum.raise_alarm(alarm);
                 quorum.on_failure(kind);
             }
         });
@@ -108,7 +108,7 @@ impl Quorum {
             (RequestKind::Fetch, _)
                 if self.election_state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
             {
-                return Err(DuplicateNodeId(from));
+                return Err(Alarm::duplicate_node_id(from));
             }
             (RequestKind::Fetch, _) if self.state() != State::Follower => self.on_failure(kind),
             (RequestKind::Fetch, Response::Fetch(fetch)) => {

@@ -62,7 +62,7 @@ impl Quorum {
     }
 
     /// Derives the initial state from `quorum-state` and the log.
-    pub(super) fn resume(&mut self) {
+    pub(super) fn initialize_role(&mut self) {
         let local = self.config.local;
         if self.log.end().epoch > self.election_state.epoch {
             // `quorum-state` is missing or older than the log.
@@ -122,7 +122,7 @@ impl Quorum {
     pub(super) fn transition(&mut self, state: QuorumState, role: Role) {
         self.in_flight.discard_all();
         let role = std::mem::replace(&mut self.role, role);
-        self.save(state);
+        self.persist_election_state(state);
         if let Role::Leader(leader) = role {
             self.fail_pending_requests(*leader);
         }
@@ -180,7 +180,7 @@ impl Quorum {
     }
 
     /// Replaces `election_state` and queues its write. Requests and responses are withheld until that write is durable.
-    fn save(&mut self, state: QuorumState) {
+    fn persist_election_state(&mut self, state: QuorumState) {
         let old = std::mem::replace(&mut self.election_state, state);
         if state == old {
             return;

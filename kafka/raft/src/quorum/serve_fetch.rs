@@ -102,7 +102,7 @@ impl Quorum {
             Comparison::Prefix => {
                 // The logs match up to the fetch offset, so the fetch acknowledges everything below it.
                 if let Some(progress) = progress {
-                    progress.acknowledge(self.clock.now, fetch.end.offset, self.log.end().offset);
+                    progress.update_fetch_offset(self.clock.now, fetch.end.offset, self.log.end().offset);
                 }
 
                 // Park the fetch even if there are records. `drive_leader` serves it after it has advanced the high
@@ -124,7 +124,7 @@ impl Quorum {
             Comparison::Diverging(end) => match check_diverging(&fetch, end) {
                 Ok(()) => self.respond_to_fetch(&fetch, FetchOutcome::Diverging(end)),
                 Err(alarm) => {
-                    self.alarm(alarm);
+                    self.raise_alarm(alarm);
                     self.respond_to_fetch(&fetch, FetchOutcome::Error(ErrorCode::UnknownServerError));
                 }
             },

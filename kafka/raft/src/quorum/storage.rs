@@ -26,7 +26,7 @@ impl Quorum {
     /// A failed operation is never reported or retried: the host drops the state machine instead.
     pub fn handle_disk(&mut self, now: Now, read: Vec<u8>) {
         self.timeout_extension.disk_finished(now.mono_ms);
-        self.event(now, |quorum| match quorum.disk.finish() {
+        self.handle_event(now, |quorum| match quorum.disk.finish() {
             Completion::Nothing => {}
             Completion::Flushed(offset) => quorum.flushed_offset = offset,
             Completion::Installed(id) => {
@@ -89,7 +89,7 @@ impl Quorum {
     }
 
     /// Replaces the log with the snapshot whose last chunk has been queued for the disk.
-    pub(super) fn install(&mut self, snapshot: Snapshot) {
+    pub(super) fn install_snapshot(&mut self, snapshot: Snapshot) {
         assert!(self.is_flushed(), "a pending flush would report offsets of the old log");
         let id = snapshot.id;
         assert!(id.offset > self.high_watermark, "installing a snapshot advances the high watermark");

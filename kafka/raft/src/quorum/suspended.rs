@@ -20,16 +20,16 @@ impl Quorum {
             return Ok(false);
         }
 
-        self.event(now, |quorum| {
+        self.handle_event(now, |quorum| {
             quorum.enter_epoch(id.epoch);
             quorum.disk.push(DiskOp::WriteSnapshot { position: 0, bytes }, Completion::Nothing);
-            quorum.install(snapshot);
+            quorum.install_snapshot(snapshot);
         });
         Ok(true)
     }
 
     /// Allows the replica to become a candidate again.
     pub fn resume_candidacy(&mut self, now: Now) {
-        self.event(now, |quorum| quorum.is_candidacy_suspended = false);
+        self.handle_event(now, |quorum| quorum.is_candidacy_suspended = false);
     }
 }

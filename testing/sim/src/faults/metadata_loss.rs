@@ -32,7 +32,7 @@ pub(crate) async fn damage_log(me: &mut Actor) -> Checked {
     let behind = pick_voters(me, me.scene.plan.voters / 2, victim);
     behind.iter().for_each(|id| me.crash(*id));
     let missing = format!("not all of {behind:?} are fenced");
-    me.wait_for(WAIT_TIMEOUT_MS, &missing, |scene| behind.iter().all(|id| !scene.image().is_alive(*id))).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, &missing, |scene| behind.iter().all(|id| !scene.image().is_unfenced(*id))).await?;
     blackout(me).await?;
 
     let machine = me.scene.node(victim).machine.clone();
@@ -142,7 +142,7 @@ fn batches(machine: &SimWorld) -> Checked<Vec<(PathBuf, u64, Vec<u8>)>> {
 /// Cuts a node's power, and waits until the others have changed the metadata without it.
 pub(crate) async fn leave_behind(me: &Actor, id: i32) -> Checked {
     me.crash(id);
-    me.wait_for(WAIT_TIMEOUT_MS, &format!("node {id} is not fenced"), |scene| !scene.image().is_alive(id)).await
+    me.wait_for(WAIT_TIMEOUT_MS, &format!("node {id} is not fenced"), |scene| !scene.image().is_unfenced(id)).await
 }
 
 /// Runs a command as a process on a machine whose node is stopped. Returns false if a crash interrupted it.

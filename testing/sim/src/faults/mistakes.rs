@@ -320,7 +320,7 @@ async fn await_fencing(me: &Actor, id: i32) -> Checked {
         let follows_another = |other: &i32| {
             scene.node(*other).image().is_some_and(|it| it.controller_id().is_some_and(|controller| controller != id))
         };
-        !image.is_alive(id) && scene.ids().iter().filter(|other| **other != id).all(follows_another)
+        !image.is_unfenced(id) && scene.ids().iter().filter(|other| **other != id).all(follows_another)
     };
     me.wait_for(WAIT_TIMEOUT_MS, &format!("node {id} is not fenced"), is_fenced).await
 }

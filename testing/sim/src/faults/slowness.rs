@@ -41,7 +41,7 @@ pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
     let has_tiny_fetches = me.scene.node(victim).setup.broker.cluster().quorum_fetch_max_bytes < 1_000;
     let flushes = if has_tiny_fetches { 40 + 2 * QUEUED_CHANGES_MAX } else { 40 };
     let deadline = me.now().plus_millis(8_000 + flushes * flush_ms);
-    while me.scene.image().is_alive(victim) {
+    while me.scene.image().is_unfenced(victim) {
         ensure!(me.now() < deadline, "no progress: node {victim} is not replaced during {fault:?}");
         stay_unfenced(me, victim, 100).await?;
     }
@@ -74,7 +74,7 @@ pub(crate) async fn check_progress(me: &mut Actor, fault: Feature) -> Checked {
 async fn stay_unfenced(me: &Actor, victim: i32, ms: u64) -> Checked {
     for _ in 0..ms.div_ceil(100) {
         me.sleep(100).await;
-        let fenced = me.scene.ids().into_iter().find(|id| *id != victim && !me.scene.image().is_alive(*id));
+        let fenced = me.scene.ids().into_iter().find(|id| *id != victim && !me.scene.image().is_unfenced(*id));
         ensure!(fenced.is_none(), "fenced: node {fenced:?} is no slower than the others");
     }
     Ok(())

@@ -35,7 +35,7 @@ pub(crate) fn deleted_key_stays_deleted() -> Checked {
 
 async fn fence(me: &Actor) -> Checked {
     me.crash(FOLLOWER);
-    until_exactly(me, |scene| !scene.image().is_alive(FOLLOWER)).await
+    until_exactly(me, |scene| !scene.image().is_unfenced(FOLLOWER)).await
 }
 
 /// The offset of the first record that node `id` serves.

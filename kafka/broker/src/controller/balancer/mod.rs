@@ -157,7 +157,7 @@ impl Controller {
             let state = match () {
                 () if leaving.contains(&id) => State::Leaving,
                 () if maintenance.contains(&id) => State::Paused,
-                () if !image.is_alive(id) && is_overdue => State::Dead,
+                () if !image.is_unfenced(id) && is_overdue => State::Dead,
                 () if !image.is_active(id) => State::Paused,
                 () if unhealthy.contains(&id) || image.is_fully_cordoned(id) => State::Closed,
                 () => State::Active,
@@ -170,7 +170,7 @@ impl Controller {
     /// Notes which brokers are down, drains those in maintenance, and unregisters decommissioned ones that have stopped.
     fn watch_brokers(&mut self, plan: &mut Plan, retire_voter: RetireVoter<'_>, now_ms: u64) {
         let image = &self.newest;
-        let down = Vec::from_iter(image.brokers().into_iter().filter(|id| !image.is_alive(*id)));
+        let down = Vec::from_iter(image.brokers().into_iter().filter(|id| !image.is_unfenced(*id)));
         self.balancer.down_since_ms.retain(|id, _| down.contains(id));
         down.iter().for_each(|id| _ = self.balancer.down_since_ms.entry(*id).or_insert(now_ms));
 

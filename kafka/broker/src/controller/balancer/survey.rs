@@ -35,7 +35,7 @@ pub(super) struct Planned {
 
 impl Survey {
     pub(super) fn new(image: &MetadataImage, now_ms: u64) -> Survey {
-        let alive = Vec::from_iter(image.brokers().into_iter().filter(|id| image.is_alive(*id)));
+        let alive = Vec::from_iter(image.brokers().into_iter().filter(|id| image.is_unfenced(*id)));
         Survey { began_ms: now_ms, unsent: alive.clone(), awaited: alive, ..Survey::default() }
     }
 

@@ -167,7 +167,7 @@ impl Plan {
         let is_caught_up = request.current_metadata_offset >= request.broker_epoch;
         let is_leaving =
             request.want_shut_down || self.image.broker(id).is_some_and(|broker| broker.in_controlled_shutdown);
-        if is_leaving && self.image.is_alive(id) {
+        if is_leaving && self.image.is_unfenced(id) {
             if self.image.is_active(id) {
                 self.change_broker(
                     id,
@@ -192,7 +192,7 @@ impl Plan {
             if !self.image.is_ringlog(id) || (!is_shared && 2 * remaining >= running().count()) {
                 self.fence(id);
             }
-        } else if is_caught_up && !is_leaving && !self.image.is_alive(id) {
+        } else if is_caught_up && !is_leaving && !self.image.is_unfenced(id) {
             self.change_broker(id, BrokerRegistrationChangeRecord { fenced: -1, ..Default::default() });
             self.replicate_internal_topics();
         }
@@ -200,7 +200,7 @@ impl Plan {
             self.move_leaders_from(id, sessions);
         }
 
-        let is_fenced = !self.image.is_alive(id);
+        let is_fenced = !self.image.is_unfenced(id);
         if is_leaving && is_fenced {
             sessions.end(id);
         }
@@ -219,7 +219,7 @@ impl Plan {
 
     /// Fences brokers in one step. Where they make up a whole ISR, all of them stay eligible to lead.
     pub(crate) fn fence_together(&mut self, ids: &[i32]) {
-        let alive: Vec<i32> = ids.iter().copied().filter(|id| self.image.is_alive(*id)).collect();
+        let alive: Vec<i32> = ids.iter().copied().filter(|id| self.image.is_unfenced(*id)).collect();
         for &broker_id in &alive {
             let broker_epoch = self.image.broker_epoch(broker_id);
             self.push(

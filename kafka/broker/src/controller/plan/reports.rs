@@ -54,8 +54,9 @@ impl Plan {
         }
     }
 
-    /// Elects a leader wherever the reports allow it, and forgets those that are outdated.
-    pub(crate) fn compare_logs(&mut self, logs: &mut LogReports, sessions: &Sessions, now_ms: u64) {
+    /// Unclean recovery (KIP-966): elects the replica with the best log wherever the replicas' reports allow it, and
+    /// drops the outdated reports.
+    pub(crate) fn run_unclean_recovery(&mut self, logs: &mut LogReports, sessions: &Sessions, now_ms: u64) {
         logs.0.retain(|key, round| {
             let Ok(old) = self.partition(key.topic, key.index) else { return false };
             let Some(topic) = self.image.topic_by_id(key.topic).cloned() else { return false };

@@ -162,7 +162,7 @@ impl GroupCoordinator {
 
         // The join does not wait for this record. Members are first stored together with their assignment.
         let record = records::group_metadata(&classic, &Default::default());
-        self.cx.append(classic.partition, vec![record], classic.pending(Continuation::Nothing));
+        self.cx.append(classic.partition, vec![record], classic.append_callback(Continuation::Nothing));
         classic.join(&mut self.cx, to, request);
         group.kind = GroupKind::Classic(Box::new(classic));
         self.groups.insert(group.id.clone(), group);
@@ -218,7 +218,7 @@ impl ClassicGroup {
         if !self.has_room_for(&request.member, cx.settings.members_max) {
             // The group has reached `group.max.size`. If the rejected member already belongs to it, the member is
             // removed, which shrinks an oversized group.
-            self.evict(cx, &request.member);
+            self.evict_member(cx, &request.member);
             cx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         } else if !self.supports_protocols(&request.protocol_type, &request.protocols) {
             cx.refuse_join(to, member_id, ErrorCode::InconsistentGroupProtocol);
@@ -299,7 +299,7 @@ impl ClassicGroup {
         // A new member cannot send heartbeats until its JoinGroup completes, so its own session timeout does not apply
         // yet.
         cx.set_timer(Timer::Session(self.id.clone(), id), NEW_MEMBER_JOIN_TIMEOUT_MS);
-        self.rebalance(cx, "a member joined");
+        self.prepare_or_complete_rebalance(cx, "a member joined");
     }
 
     /// Handles a JoinGroup of a current member. Only the leader, or a member whose protocols changed, starts a
@@ -322,7 +322,7 @@ impl ClassicGroup {
             return cx.reply(to, Reply::Join(self.join_reply(id)));
         }
         self.update_member(cx, to, &request, id);
-        self.rebalance(cx, "a member rejoined");
+        self.prepare_or_complete_rebalance(cx, "a member rejoined");
     }
 
     /// Updates the member's protocols and timeouts, and makes its JoinGroup wait. An earlier request of the member
@@ -408,7 +408,7 @@ impl ClassicGroup {
         let record = records::group_metadata(self, &self.assignments());
         let skips_assignment = request.version >= SKIP_ASSIGNMENT_SINCE;
         let replaced = StaticReplacement { ticket, skips_assignment, instance, old, old_leader, new };
-        cx.append(self.partition, vec![record], self.pending(Continuation::ReplaceStatic(Box::new(replaced))));
+        cx.append(self.partition, vec![record], self.append_callback(Continuation::ReplaceStatic(Box::new(replaced))));
     }
 
     /// Completes the JoinGroup of a restarted static member, once the append of its new id has succeeded or failed.

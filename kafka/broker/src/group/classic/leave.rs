@@ -48,7 +48,7 @@ impl ClassicGroup {
         // One rebalance covers all the members that have left. An Empty group can only have lost pending members, and
         // stays Empty.
         if outcomes.iter().any(Result::is_ok) && !self.is_empty() {
-            self.rebalance(cx, "a member left");
+            self.prepare_or_complete_rebalance(cx, "a member left");
         }
         outcomes
     }
@@ -58,12 +58,12 @@ impl ClassicGroup {
         if leaving.member.as_str().is_empty() {
             let known = leaving.instance.as_ref().and_then(|i| self.static_members.get(i));
             let id = known.cloned().ok_or(ErrorCode::UnknownMemberId)?;
-            self.evict(cx, &id);
+            self.evict_member(cx, &id);
         } else if self.pending_members.remove(&leaving.member).is_some() {
             cx.timers.cancel(Timer::Session(self.id.clone(), leaving.member.clone()));
         } else {
             self.check_member(&leaving.member, leaving.instance.as_ref())?;
-            self.evict(cx, &leaving.member);
+            self.evict_member(cx, &leaving.member);
         }
         Ok(())
     }

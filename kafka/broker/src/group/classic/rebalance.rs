@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 impl ClassicGroup {
     /// Reacts to a change of membership: starts a rebalance, or checks whether the current join phase is complete.
-    pub(crate) fn rebalance(&mut self, cx: &mut GroupContext, reason: &str) {
+    pub(crate) fn prepare_or_complete_rebalance(&mut self, cx: &mut GroupContext, reason: &str) {
         if self.is_preparing() {
             self.complete_join_if_all_joined(cx);
         } else {
@@ -41,7 +41,7 @@ impl ClassicGroup {
         if self.is_empty() {
             return self.begin_initial_delay(cx);
         }
-        self.enter(State::PreparingRebalance { initial: None }, cx.now.wall_ms);
+        self.transition_to(State::PreparingRebalance { initial: None }, cx.now.wall_ms);
 
         // There may be no member to wait for: the only one has just rejoined, or the last one has left.
         if self.all_joined() {
@@ -57,7 +57,7 @@ impl ClassicGroup {
         let delay_ms = cx.settings.initial_rebalance_delay_ms;
         let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms);
         let initial = Some(InitialDelay { delay_ms, remaining_ms, has_new_member: false });
-        self.enter(State::PreparingRebalance { initial }, cx.now.wall_ms);
+        self.transition_to(State::PreparingRebalance { initial }, cx.now.wall_ms);
         cx.set_timer(Timer::Join(self.id.clone()), delay_ms);
     }
 
@@ -130,10 +130,10 @@ impl ClassicGroup {
         assert!(self.members.is_empty(), "an Empty group has no members");
         assert!(self.leader.is_none(), "a group without members has no leader");
         self.advance_generation();
-        self.enter(State::Empty, cx.now.wall_ms);
+        self.transition_to(State::Empty, cx.now.wall_ms);
         tracing::info!(group = %self.id, generation = self.generation, "group is empty");
         let record = records::group_metadata(self, &HashMap::new());
-        cx.append(self.partition, vec![record], self.pending(Continuation::Nothing));
+        cx.append(self.partition, vec![record], self.append_callback(Continuation::Nothing));
     }
 
     /// Starts the sync phase: selects the protocol, and responds to every waiting JoinGroup.
@@ -145,7 +145,7 @@ impl ClassicGroup {
         let protocol = self.select_protocol().expect("members share a protocol");
         let pending_sync = self.members.keys().cloned().collect_set();
         let current = Generation { protocol, pending_sync };
-        self.enter(State::CompletingRebalance { current, is_storing_assignment: false }, cx.now.wall_ms);
+        self.transition_to(State::CompletingRebalance { current, is_storing_assignment: false }, cx.now.wall_ms);
         if self.members.len() > 1 {
             marks::reached!("broker: a generation of several members formed");
         }
@@ -215,7 +215,7 @@ impl ClassicGroup {
 
     /// Removes a member or pending member, and cancels its session timer. Its waiting request fails with
     /// UNKNOWN_MEMBER_ID, so that the client joins again as a new member.
-    pub(crate) fn evict(&mut self, cx: &mut GroupContext, id: &MemberId) {
+    pub(crate) fn evict_member(&mut self, cx: &mut GroupContext, id: &MemberId) {
         cx.timers.cancel(Timer::Session(self.id.clone(), id.clone()));
         if let Some(member) = self.remove(id) {
             fail_awaiting(cx, member.awaiting, "", ErrorCode::UnknownMemberId);
@@ -224,7 +224,7 @@ impl ClassicGroup {
 
     /// Tears the group down for a conversion or an unload. Waiting requests fail with `error`, so their members rejoin
     /// and find the converted group or the new coordinator.
-    pub(crate) fn end(&mut self, cx: &mut GroupContext, error: ErrorCode) {
+    pub(crate) fn tear_down(&mut self, cx: &mut GroupContext, error: ErrorCode) {
         for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
             cx.timers.cancel(timer);
         }
@@ -255,7 +255,7 @@ impl ClassicGroup {
         }
         tracing::info!(group = %self.id, member = %id, "member timed out");
         let was_member = self.members.contains_key(id);
-        self.evict(cx, id);
+        self.evict_member(cx, id);
         if self.is_preparing() {
             // The join phase may have been waiting only for this member. As in Kafka, this ends even the initial delay.
             if self.all_joined() {
@@ -276,7 +276,7 @@ impl ClassicGroup {
             return;
         }
         for id in &overdue {
-            self.evict(cx, id);
+            self.evict_member(cx, id);
         }
         self.prepare_rebalance(cx, "members did not send SyncGroup in time");
     }

@@ -11,7 +11,7 @@
 //! There is no variant for Kafka's *Dead* state. A dead group is one that does not exist.
 
 use super::member::{Member, Protocol};
-use crate::group::effects::{Continuation, Pending, timeout_ms};
+use crate::group::effects::{Continuation, PendingAppend, timeout_ms};
 use crate::group::ids::{GroupId, Incarnation, InstanceId, MemberId};
 use crate::group::memory::{Charge, OversizedNameBudget};
 use crate::group::modern::find_member;
@@ -106,12 +106,12 @@ impl ClassicGroup {
 
     /// Builds the completion callback of an append: `then` runs when the append completes, on this group and not on a
     /// later group with the same id.
-    pub(crate) fn pending(&self, then: Continuation) -> Pending {
-        Pending { group: self.id.clone(), incarnation: self.incarnation, then }
+    pub(crate) fn append_callback(&self, then: Continuation) -> PendingAppend {
+        PendingAppend { group: self.id.clone(), incarnation: self.incarnation, then }
     }
 
     /// Enters a state, and records the time for offset expiry.
-    pub(crate) fn enter(&mut self, state: State, wall_ms: i64) {
+    pub(crate) fn transition_to(&mut self, state: State, wall_ms: i64) {
         self.state = state;
         self.state_since_wall_ms = Some(wall_ms);
     }

@@ -170,7 +170,7 @@ impl ClassicGroup {
         let record = records::group_metadata(self, &assignment);
         let then =
             Continuation::Assign { generation: self.generation, assignment, _reserved: cx.memory.pool.charge(more) };
-        cx.append(self.partition, vec![record], self.pending(then));
+        cx.append(self.partition, vec![record], self.append_callback(then));
     }
 
     /// Completes the sync phase once the append of the assignment has succeeded or failed.
@@ -190,7 +190,7 @@ impl ClassicGroup {
         match result {
             Ok(()) => {
                 let current = current.clone();
-                self.enter(State::Stable(current), cx.now.wall_ms);
+                self.transition_to(State::Stable(current), cx.now.wall_ms);
                 self.propagate_assignment(cx, assignment);
             }
             Err(error) => {

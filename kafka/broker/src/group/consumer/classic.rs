@@ -51,7 +51,7 @@ impl GroupCoordinator {
         let Some(state) = group.kind.of_mut::<ConsumerGroup>() else { return false };
         let mut step = Step::new(&mut self.cx, &group.id);
         if let JoinKind::Replacing(old) = joining {
-            state.replace(&mut step, &old, &id);
+            state.replace_static_member(&mut step, &old, &id);
         }
         let reply = state.classic_join(&mut step, &id, request);
         let records = step.records;
@@ -93,7 +93,8 @@ impl ConsumerGroup {
         let subscription = request.protocols.first().map(|p| migrate::subscription(&p.metadata));
         let Some(Ok(_)) = subscription else { return Err(ErrorCode::InconsistentGroupProtocol) };
         if !lacks_member_id && request.instance.is_some() {
-            self.find(&request.group, &request.member, request.instance.as_ref()).map_err(|refused| refused.error)?;
+            self.find_member(&request.group, &request.member, request.instance.as_ref())
+                .map_err(|refused| refused.error)?;
         }
         let id = if lacks_member_id { cx.ids.next(request.id_prefix()) } else { request.member.clone() };
         let joining = self.check_instance(&id, request.instance.as_ref(), true).map_err(|refused| refused.error)?;
@@ -106,7 +107,7 @@ impl ConsumerGroup {
         let (metadata, _) = metadata_of_join(cx, before.map(|member| &member.metadata), request);
         let charge = before.map(|member| &member.charge);
         check_id_lengths(metadata.subscribed_topic_names.iter().map(|name| &**name))
-            .and_then(|()| check_member_record(cx, &records::member(&request.group, &id, &metadata)))
+            .and_then(|()| check_member_record(cx, &records::member_metadata_record(&request.group, &id, &metadata)))
             .and_then(|()| cx.check_memory(&request.group, metadata.bytes(&id), charge))
             .and_then(|()| memory::check_subscription(cx, &request.group, Some(self), &metadata, None))
             .map_err(|refused| refused.error)?;
@@ -125,7 +126,7 @@ impl ConsumerGroup {
     fn classic_join(&mut self, step: &mut Step<'_>, id: &MemberId, request: &JoinRequest) -> JoinReply {
         let before = self.members.get(id).map(|member| &member.metadata);
         let (metadata, owned) = metadata_of_join(step.cx, before, request);
-        let subscription_changed = self.update(step, id, metadata);
+        let subscription_changed = self.update_member_metadata(step, id, metadata);
         self.update_target_and_reconcile(step, id, subscription_changed, Some(&owned));
 
         // The member has rejoined in time, and must now fetch its assignment in time.
@@ -153,7 +154,7 @@ impl ConsumerGroup {
         id: &MemberId,
         instance: Option<&InstanceId>,
     ) -> Result<(&ConsumerMember, &Classic), ErrorCode> {
-        let member = self.find(group, id, instance).map_err(|refused| refused.error)?;
+        let member = self.find_member(group, id, instance).map_err(|refused| refused.error)?;
         let classic = member.metadata.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
         Ok((member, classic))
     }
@@ -273,8 +274,10 @@ impl Group {
             // An administrator names only the instance id.
             let named = leaving.instance.as_ref().filter(|_| leaving.member.as_str().is_empty());
             let id = named.and_then(|instance| state.static_members.get(instance)).unwrap_or(&leaving.member).clone();
-            let found =
-                state.find(&self.id, &id, leaving.instance.as_ref()).map(|_| id).map_err(|refused| refused.error);
+            let found = state
+                .find_member(&self.id, &id, leaving.instance.as_ref())
+                .map(|_| id)
+                .map_err(|refused| refused.error);
             outcomes.push(found.map(|id| state.fence(&mut step, &id)));
         }
         let records = step.records;

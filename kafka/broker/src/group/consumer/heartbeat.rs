@@ -76,7 +76,7 @@ pub(crate) struct HeartbeatReply {
 }
 
 impl ConsumerHeartbeat {
-    fn check(&self, cx: &GroupContext) -> Result<(), GroupError> {
+    fn validate(&self, cx: &GroupContext) -> Result<(), GroupError> {
         self.check_strings()?;
         match self.epoch {
             JOIN_EPOCH => self.check_join()?,
@@ -189,7 +189,7 @@ impl GroupCoordinator {
     /// Handles ConsumerGroupHeartbeat. The response waits until any change is durable.
     pub(crate) fn consumer_heartbeat(&mut self, now: Now, to: RequestTicket, mut request: ConsumerHeartbeat) {
         self.cx.now = now;
-        let checked = request.check(&self.cx).and_then(|()| Ok(self.check_active(&request.group)?));
+        let checked = request.validate(&self.cx).and_then(|()| Ok(self.check_active(&request.group)?));
         let checked = checked.and_then(|()| self.check_member_memory(&request));
         if checked.is_ok() && request.member.as_str().is_empty() {
             request.member = self.cx.ids.next_uuid();
@@ -218,7 +218,7 @@ impl GroupCoordinator {
             return Ok(());
         }
         let metadata = request.metadata(before.map(|member| &member.metadata));
-        modern::check_member_record(&self.cx, &records::member(&request.group, id, &metadata))?;
+        modern::check_member_record(&self.cx, &records::member_metadata_record(&request.group, id, &metadata))?;
         self.cx.check_memory(
             &request.group,
             metadata.bytes(id),
@@ -233,7 +233,7 @@ impl GroupCoordinator {
         let (id, state) = group.as_consumer_mut()?;
 
         // Validate first, so that a refused heartbeat changes nothing.
-        let member = state.find(id, &request.member, request.instance.as_ref())?;
+        let member = state.find_member(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
         let mut step = Step::new(&mut self.cx, id);
@@ -264,17 +264,17 @@ impl GroupCoordinator {
         let members_max = self.cx.settings.consumer.members_max;
         let check = |state: &ConsumerGroup| state.check_join(request, members_max);
         let group = self.groups.get(&request.group);
-        let is_convertible = group.is_none_or(Group::is_convertible);
+        let is_absent_or_empty = group.is_none_or(Group::is_empty_classic);
 
         // Validate the join before converting a classic group, so that a rejected join does not change the group.
         let (joining, records) = if let Some(state) = group.and_then(Group::consumer) {
             (check(state)?, Vec::new())
-        } else if is_convertible {
+        } else if is_absent_or_empty {
             let state = ConsumerGroup::initial();
-            (check(&state)?, self.convert(&request.group, Box::new(state)))
+            (check(&state)?, self.create_or_replace_group(&request.group, Box::new(state)))
         } else if let Some(classic) = group.and_then(Group::classic) {
-            let state = classic.upgraded(&mut self.cx)?;
-            (check(&state)?, self.upgrade(&request.group, state))
+            let state = classic.to_consumer_group(&mut self.cx)?;
+            (check(&state)?, self.upgrade_classic_group(&request.group, state))
         } else {
             return Err(GroupError::other_type(&request.group, TYPE));
         };
@@ -287,7 +287,7 @@ impl GroupCoordinator {
 
         // A static member that returns inherits its assignment, so that its restart needs no rebalance.
         match joining {
-            JoinKind::Replacing(old) => state.replace(&mut step, &old, &request.member),
+            JoinKind::Replacing(old) => state.replace_static_member(&mut step, &old, &request.member),
             JoinKind::Direct => state.rejoin_static(&request.member),
         }
         let reply = state.heartbeat(&mut step, request);
@@ -295,7 +295,7 @@ impl GroupCoordinator {
 
         // A first member that subscribes to no topic does not bump the group epoch, so no record has the new group's
         // initial epochs yet. Write them now.
-        if is_convertible && state.epoch == INITIAL_EPOCH {
+        if is_absent_or_empty && state.epoch == INITIAL_EPOCH {
             records.extend([group_epoch(id, state), assignment_epoch(id, state)]);
         }
         self.holds.mark_changed(&request.group);
@@ -308,7 +308,7 @@ impl GroupCoordinator {
         self.holds.mark_changed(&request.group);
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
-        state.find(id, &request.member, request.instance.as_ref())?;
+        state.find_member(id, &request.member, request.instance.as_ref())?;
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
         let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
@@ -337,7 +337,7 @@ impl GroupCoordinator {
         self.check_active(&waiting.group)?;
         let group = find_group(&mut self.groups, &waiting.group)?;
         let (id, state) = group.as_consumer_mut()?;
-        let member = state.find(id, &waiting.member, waiting.instance.as_ref())?;
+        let member = state.find_member(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
         let mut step = Step::new(&mut self.cx, id);
         let assignment_changed = state.update_target_and_reconcile(&mut step, &waiting.member, false, None);
@@ -393,7 +393,7 @@ impl ConsumerGroup {
         let is_current = before.is_none_or(|member| member.epoch == request.epoch);
         let owned = request.owned.as_ref().filter(|_| is_current);
         let metadata = request.metadata(before.map(|member| &member.metadata));
-        let subscription_changed = self.update(step, id, metadata);
+        let subscription_changed = self.update_member_metadata(step, id, metadata);
         let assignment_changed = self.update_target_and_reconcile(step, id, subscription_changed, owned);
         self.restart_session(step.cx, step.group, id);
         self.reply(step.cx, step.group, id, assignment_changed || request.is_full())

@@ -64,7 +64,7 @@ impl ConsumerGroup {
 
     /// Moves a static member to a new member id, with its target and current assignment. The group epoch stays.
     /// `new` must not be a member yet, which [`ConsumerGroup::check_instance`] ensures.
-    pub(super) fn replace(&mut self, step: &mut Step<'_>, old: &MemberId, new: &MemberId) {
+    pub(super) fn replace_static_member(&mut self, step: &mut Step<'_>, old: &MemberId, new: &MemberId) {
         let target = self.targets.get(old).cloned();
 
         // Save the epoch in which the member got each partition. Removing the old member id drops those epochs, but
@@ -75,7 +75,7 @@ impl ConsumerGroup {
             .filter(|(_, owner)| owner.member == *old)
             .map(|(partition, o)| (*partition, o.since))
             .collect();
-        let Some(mut member) = self.take(old) else { return };
+        let Some(mut member) = self.remove_member(old) else { return };
         cancel_timers(step.cx, step.group, old);
         step.records.extend(records::TYPES.member_tombstones(step.group, old));
 
@@ -90,7 +90,7 @@ impl ConsumerGroup {
         self.put_metadata(new, metadata.clone());
         self.owners
             .extend(since.into_iter().map(|(partition, since)| (partition, Owner { member: new.clone(), since })));
-        step.records.push(records::member(step.group, new, &metadata));
+        step.records.push(records::member_metadata_record(step.group, new, &metadata));
         if let Some(target) = target {
             step.records.push(records::target_assignment(step.group, new, &target));
             self.targets.insert(new.clone(), target);
@@ -107,7 +107,12 @@ impl ConsumerGroup {
     }
 
     /// Adds the member or updates its metadata. Returns whether the group needs a new target assignment.
-    pub(super) fn update(&mut self, step: &mut Step<'_>, id: &MemberId, metadata: MemberMetadata) -> bool {
+    pub(super) fn update_member_metadata(
+        &mut self,
+        step: &mut Step<'_>,
+        id: &MemberId,
+        metadata: MemberMetadata,
+    ) -> bool {
         let before = self.members.get(id).map(|member| &member.metadata);
         if before == Some(&metadata) {
             return false;
@@ -116,7 +121,7 @@ impl ConsumerGroup {
         let has_names = !metadata.subscribed_topic_names.is_empty();
         let old_pattern = before.and_then(|before| before.pattern().cloned());
         let new_pattern = metadata.pattern().cloned();
-        step.records.push(records::member(step.group, id, &metadata));
+        step.records.push(records::member_metadata_record(step.group, id, &metadata));
         self.put_metadata(id, metadata);
         self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &step.cx.memory));
         self.update_patterns(step, old_pattern, new_pattern.clone());
@@ -130,7 +135,7 @@ impl ConsumerGroup {
     /// Removes a member permanently, which releases its partitions.
     pub(super) fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
         cancel_timers(step.cx, step.group, id);
-        let Some(member) = self.take(id) else { return };
+        let Some(member) = self.remove_member(id) else { return };
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
         self.update_patterns(step, member.metadata.pattern().cloned(), None);
 

@@ -60,7 +60,7 @@ fn assignment_bytes(partition_counts: impl Iterator<Item = i32>, members: usize)
 impl ConsumerGroup {
     /// Reserves the subscribed partitions for the next assignment. If they do not fit, keeps only those already
     /// reserved.
-    pub(super) fn reserve(&mut self, cx: &mut GroupContext) {
+    pub(super) fn reserve_memory(&mut self, cx: &mut GroupContext) {
         let wanted = self.subscribed_partitions(cx);
         if self.has_room_for(cx, &wanted) {
             (self.reservation.topics, self.reservation.is_partial) = (wanted, false);

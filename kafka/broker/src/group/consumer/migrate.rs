@@ -36,13 +36,13 @@ const EMBEDDED_VERSION_MAX: i16 = 3;
 const CLIENT_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
 impl GroupCoordinator {
-    /// Replaces a classic group that has members by its [upgraded](ClassicGroup::upgraded) state. Returns the records
-    /// to append.
-    pub(super) fn upgrade(&mut self, id: &GroupId, mut state: ConsumerGroup) -> Vec<GroupRecord> {
+    /// Replaces a classic group that has members by the result of [`ClassicGroup::to_consumer_group`].
+    /// Returns the records to append.
+    pub(super) fn upgrade_classic_group(&mut self, id: &GroupId, mut state: ConsumerGroup) -> Vec<GroupRecord> {
         tracing::info!(group = %id, members = state.members.len(), "the group changes to the consumer protocol");
         state.charge_all_to(&self.cx.memory);
         let snapshot = records::snapshot(id, &state);
-        let mut records = self.convert(id, Box::new(state));
+        let mut records = self.create_or_replace_group(id, Box::new(state));
         records.extend(snapshot);
 
         // Tearing down the classic group has cancelled its members' session timers, so start them again.
@@ -55,7 +55,7 @@ impl GroupCoordinator {
 
 impl ClassicGroup {
     /// Builds the equivalent consumer group, without changing this one.
-    pub(super) fn upgraded(&self, cx: &mut GroupContext) -> Result<ConsumerGroup, GroupError> {
+    pub(super) fn to_consumer_group(&self, cx: &mut GroupContext) -> Result<ConsumerGroup, GroupError> {
         let settings = &cx.settings.consumer;
         if !settings.migration.upgrades {
             return Err(self.cannot_upgrade("online upgrade is disabled"));
@@ -151,7 +151,7 @@ impl Group {
         if !should_downgrade {
             return self.store(cx, records, deferred);
         }
-        records.extend(self.downgrade(cx));
+        records.extend(self.downgrade_to_classic(cx));
         // The SyncGroup that follows this JoinGroup is validated against the classic group.
         if let (Some(DeferredReply { reply: Reply::Join(joined), .. }), Some(classic)) = (&mut deferred, self.classic())
         {
@@ -167,7 +167,7 @@ impl Group {
     }
 
     /// Converts to a classic group with the current members. Returns the records to append.
-    fn downgrade(&mut self, cx: &mut GroupContext) -> Vec<GroupRecord> {
+    fn downgrade_to_classic(&mut self, cx: &mut GroupContext) -> Vec<GroupRecord> {
         let Some(state) = self.kind.take::<ConsumerGroup>() else { return Vec::new() };
         debug_assert!(state.is_all_classic(), "a downgrade keeps every member");
         tracing::info!(group = %self.id, members = state.members.len(), "the group changes to the classic protocol");
@@ -186,7 +186,7 @@ impl Group {
             }
         }
         let protocol = classic.select_protocol().unwrap_or_else(|| "".into());
-        classic.enter(State::Stable(Generation { protocol, pending_sync: BTreeSet::new() }), cx.now.wall_ms);
+        classic.transition_to(State::Stable(Generation { protocol, pending_sync: BTreeSet::new() }), cx.now.wall_ms);
         classic.members.keys().for_each(|id| classic.restart_session(cx, id));
         records.push(group_metadata(&classic, &classic.assignments()));
         self.kind = GroupKind::Classic(Box::new(classic));

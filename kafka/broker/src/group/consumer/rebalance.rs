@@ -57,16 +57,16 @@ impl ConsumerGroup {
         }
         let interval_ms = step.cx.group_config_u64(step.group, "consumer.assignment.interval.ms");
         if step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
-            self.assign(step);
+            self.compute_target_assignment(step);
         }
     }
 
-    fn assign(&mut self, step: &mut Step<'_>) {
+    fn compute_target_assignment(&mut self, step: &mut Step<'_>) {
         // Reserve memory for the subscribed partitions (`memory.rs`). Partitions that do not fit the memory limit are
         // not passed to the assignor.
-        self.reserve(step.cx);
+        self.reserve_memory(step.cx);
         let assignor = self.assignor(step.cx.settings.consumer.default_assignor());
-        let targets = assignor.assign(&self.spec(step));
+        let targets = assignor.assign(&self.assignment_spec(step));
         assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
 
         // Write only the targets that changed, which with a sticky assignor are few.
@@ -100,7 +100,7 @@ impl ConsumerGroup {
         winner.and_then(|(name, _)| Assignor::named(name)).unwrap_or(default)
     }
 
-    fn spec(&self, step: &Step<'_>) -> Spec {
+    fn assignment_spec(&self, step: &Step<'_>) -> Spec {
         let image = &step.cx.image;
         let topics = self.reservation.topics.clone();
         let nothing = Arc::new(PartitionSet::new());

@@ -42,7 +42,7 @@ pub(super) fn group_epoch(group: &GroupId, state: &ConsumerGroup) -> GroupRecord
 }
 
 /// The record of a member's metadata.
-pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) -> GroupRecord {
+pub(super) fn member_metadata_record(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) -> GroupRecord {
     let classic = metadata.classic.as_ref().map(|classic| ClassicMemberMetadata {
         session_timeout_ms: classic.session_timeout_ms,
         supported_protocols: classic.protocols.iter().map(encode_protocol).collect(),
@@ -133,7 +133,8 @@ pub(crate) fn group_tombstones(group: &GroupId, state: &ConsumerGroup) -> Vec<Gr
 
 /// Records that recreate the whole group.
 pub(super) fn snapshot(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecord> {
-    let mut records: Vec<GroupRecord> = state.members.iter().map(|(id, m)| member(group, id, &m.metadata)).collect();
+    let mut records: Vec<GroupRecord> =
+        state.members.iter().map(|(id, m)| member_metadata_record(group, id, &m.metadata)).collect();
     records.push(group_epoch(group, state));
     records.extend(state.patterns.iter().map(|(text, resolved)| pattern(group, text, resolved)));
     records.extend(state.targets.iter().map(|(id, partitions)| target_assignment(group, id, partitions)));
@@ -220,7 +221,7 @@ mod tests {
         for (metadata, tail) in
             [(metadata.clone(), &b"\x01\0"[..]), (MemberMetadata { classic, ..metadata }, b"\x07\x01\0\0\0\x07\x01\0")]
         {
-            let record = member(&"g".into(), &"m".into(), &metadata);
+            let record = member_metadata_record(&"g".into(), &"m".into(), &metadata);
             assert_eq!(record.key, b"\0\x05\0\x01g\0\x01m");
             assert_eq!(record.value, Some([&head, tail].concat()));
 

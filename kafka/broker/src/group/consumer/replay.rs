@@ -23,7 +23,7 @@ impl Replay for ConsumerGroup {
             }
             MEMBER => match versioned(value, ConsumerGroupMemberMetadataValue::decode)? {
                 Some(value) => self.put_metadata(&id, records::decode_metadata(&value)?),
-                None => _ = self.take(&id),
+                None => _ = self.remove_member(&id),
             },
             ASSIGNMENT_EPOCH => {
                 let value = versioned(value, ConsumerGroupTargetAssignmentMetadataValue::decode)?.unwrap_or_default();

@@ -101,7 +101,7 @@ impl ConsumerGroup {
     }
 
     /// Removes a member and everything that refers to it, except its regular expression.
-    pub(crate) fn take(&mut self, id: &MemberId) -> Option<ConsumerMember> {
+    pub(crate) fn remove_member(&mut self, id: &MemberId) -> Option<ConsumerMember> {
         self.forget_metadata(id);
         let member = self.members.remove(id)?;
         self.persistence.note_removed(id);
@@ -129,8 +129,14 @@ impl ConsumerGroup {
         for partition in member.assigned_or_revoking() {
             let since = since.get(&partition).copied().unwrap_or(member.epoch);
             let other = self.owners.insert(partition, Owner { member: id.clone(), since });
-            // `cfg!(planted)` is true only in the simulator's build with injected bugs, which may break this invariant.
-            assert!(other.is_none() || cfg!(planted), "partition {} of {} has one holder", partition.1, partition.0);
+            // The simulator's injected bugs can break this invariant on purpose.
+            let has_injected_bugs = cfg!(planted);
+            assert!(
+                other.is_none() || has_injected_bugs,
+                "partition {} of {} has one holder",
+                partition.1,
+                partition.0
+            );
         }
     }
 
@@ -145,7 +151,7 @@ impl ConsumerGroup {
     }
 
     /// The member that a request names. A static member must be the current holder of its instance id.
-    pub(crate) fn find(
+    pub(crate) fn find_member(
         &self,
         group: &GroupId,
         id: &MemberId,

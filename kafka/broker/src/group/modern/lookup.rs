@@ -40,12 +40,16 @@ impl GroupCoordinator {
 
     /// Creates a group with this state, or converts a classic group, which keeps its offsets. Returns the records to
     /// append.
-    pub(in crate::group) fn convert(&mut self, id: &GroupId, state: Box<dyn ModernGroup>) -> Vec<GroupRecord> {
+    pub(in crate::group) fn create_or_replace_group(
+        &mut self,
+        id: &GroupId,
+        state: Box<dyn ModernGroup>,
+    ) -> Vec<GroupRecord> {
         let records = if self.groups.contains_key(id) { vec![group_tombstone(id)] } else { Vec::new() };
         let mut group = self.take_or_new(id);
         assert!(group.kind.modern().is_none(), "a modern group is never converted to another modern type");
         if let Some(classic) = group.classic_mut() {
-            classic.end(&mut self.cx, ErrorCode::RebalanceInProgress);
+            classic.tear_down(&mut self.cx, ErrorCode::RebalanceInProgress);
         }
         group.kind = GroupKind::Modern(state);
         self.groups.insert(group.id.clone(), group);

@@ -156,12 +156,12 @@ impl Group {
             return deferred.into_iter().for_each(|deferred| deferred.complete(cx, Ok(())));
         };
         for batch in batches {
-            cx.append(self.partition, batch, self.pending(Continuation::Modern { deferred: Vec::new() }));
+            cx.append(self.partition, batch, self.append_callback(Continuation::Modern { deferred: Vec::new() }));
         }
         let token = cx.append(
             self.partition,
             last,
-            self.pending(Continuation::Modern { deferred: deferred.into_iter().collect() }),
+            self.append_callback(Continuation::Modern { deferred: deferred.into_iter().collect() }),
         );
         if let GroupKind::Modern(state) = &mut self.kind {
             state.persistence().last_append = Some(token);

@@ -113,7 +113,7 @@ impl GroupCoordinator {
         let metadata = request.metadata(member.map_or(&MemberMetadata::default(), |member| &member.metadata));
         if *epoch != LEAVE_EPOCH {
             if member.is_none_or(|member| member.metadata != metadata) {
-                check_member_record(&self.cx, &records::member(group, id, &metadata))?;
+                check_member_record(&self.cx, &records::member_metadata_record(group, id, &metadata))?;
             }
             self.cx.check_memory(group, metadata.bytes(), member.map(|member| &member.charge))?;
             if member.is_none_or(|member| member.metadata.topics != metadata.topics) {
@@ -163,7 +163,7 @@ impl ShareGroup {
         let missed_response = request.epoch != member.current.epoch;
         let subscription_changed = member.metadata.topics != metadata.topics;
         if member.metadata != metadata {
-            step.records.push(records::member(step.group, id, &metadata));
+            step.records.push(records::member_metadata_record(step.group, id, &metadata));
             member.charge = step.cx.memory.charge(metadata.bytes());
             member.metadata = metadata;
         }

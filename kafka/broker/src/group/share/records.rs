@@ -59,7 +59,7 @@ pub(super) fn state_topics(group: &GroupId, state: &ShareGroup) -> GroupRecord {
     record(group_key(TOPICS, group), |w| value.encode(w, VERSION))
 }
 
-pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) -> GroupRecord {
+pub(super) fn member_metadata_record(group: &GroupId, id: &MemberId, metadata: &MemberMetadata) -> GroupRecord {
     let value = ShareGroupMemberMetadataValue {
         rack_id: metadata.rack.as_deref().map(Into::into),
         client_id: (&*metadata.client_id).into(),
@@ -94,7 +94,7 @@ pub(super) fn snapshot(group: &GroupId, state: &ShareGroup) -> Vec<GroupRecord> 
     let mut records = vec![group_epoch(group, state), state_topics(group, state)];
     for (id, it) in &state.members {
         records.extend([
-            member(group, id, &it.metadata),
+            member_metadata_record(group, id, &it.metadata),
             target_assignment(group, id, &it.target),
             current_assignment(group, id, &it.current),
         ]);

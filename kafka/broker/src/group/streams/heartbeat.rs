@@ -86,9 +86,9 @@ impl GroupCoordinator {
         let (admitted, records) = match group.and_then(|group| group.kind.of::<StreamsGroup>()) {
             Some(state) if epoch < JOIN_EPOCH => (state.find(request).map(|_| None)?, Vec::new()),
             Some(state) => (Some(state.admit(&mut self.cx, request)?), Vec::new()),
-            None if epoch == JOIN_EPOCH && group.is_none_or(Group::is_convertible) => {
+            None if epoch == JOIN_EPOCH && group.is_none_or(Group::is_empty_classic) => {
                 let state = StreamsGroup::initial();
-                (Some(state.admit(&mut self.cx, request)?), self.convert(id, Box::new(state)))
+                (Some(state.admit(&mut self.cx, request)?), self.create_or_replace_group(id, Box::new(state)))
             }
             None if group.is_some() => return Err(GroupError::other_type(id, TYPE)),
             None if epoch < JOIN_EPOCH => return not_found(format!("Group {id} not found.")),
@@ -194,7 +194,7 @@ impl StreamsGroup {
         let reported = &admitted.member;
         let before = self.members.get(id).map(|member| member.metadata.clone());
         if before.as_ref() != Some(&reported.metadata) {
-            step.records.push(records::member(step.group, id, &reported.metadata));
+            step.records.push(records::member_metadata_record(step.group, id, &reported.metadata));
             self.put_metadata(id, reported.metadata.clone());
         }
         if let Some(member) = self.members.get_mut(id) {

@@ -50,7 +50,7 @@ impl StreamsGroup {
     }
 
     fn erase(&mut self, step: &mut Step<'_>, id: &MemberId) -> Option<StreamsMember> {
-        let member = self.take(id)?;
+        let member = self.take_member(id)?;
         cancel_timers(step.cx, step.group, id);
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
         Some(member)

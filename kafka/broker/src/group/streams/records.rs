@@ -72,7 +72,7 @@ pub(super) fn assignment_epoch(group: &GroupId, state: &StreamsGroup) -> GroupRe
     record(group_key(ASSIGNMENT, group), |w| value.encode(w, VERSION))
 }
 
-pub(super) fn member(group: &GroupId, id: &MemberId, metadata: &Metadata) -> GroupRecord {
+pub(super) fn member_metadata_record(group: &GroupId, id: &MemberId, metadata: &Metadata) -> GroupRecord {
     let value = MemberValue {
         instance_id: metadata.instance.as_ref().map(|it| it.as_str().into()),
         rack_id: metadata.rack.as_deref().map(Into::into),
@@ -134,7 +134,7 @@ fn tasks_of(entry: &AssignedTaskIds<'_>) -> impl Iterator<Item = Task> {
 
 pub(super) fn whole_member(group: &GroupId, id: &MemberId, state: &StreamsMember) -> [GroupRecord; 3] {
     [
-        member(group, id, &state.metadata),
+        member_metadata_record(group, id, &state.metadata),
         target_assignment(group, id, &state.target),
         current_assignment(group, id, &state.current),
     ]

@@ -19,7 +19,7 @@ use std::sync::Arc;
 impl Replay for StreamsGroup {
     fn replay(&mut self, record: ModernRecord<'_>) -> Result<(), DecodeError> {
         let Some(value) = record.value else {
-            self.take(&record.member);
+            self.take_member(&record.member);
             return Ok(());
         };
 

@@ -127,7 +127,7 @@ impl StreamsGroup {
     }
 
     /// Removes a member and everything that refers to it.
-    pub(super) fn take(&mut self, id: &MemberId) -> Option<StreamsMember> {
+    pub(super) fn take_member(&mut self, id: &MemberId) -> Option<StreamsMember> {
         let member = self.members.get(id)?.clone();
         self.put_metadata(id, Arc::default());
         self.put_current(id, Current::default());

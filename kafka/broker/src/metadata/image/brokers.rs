@@ -81,13 +81,13 @@ impl MetadataImage {
     }
 
     /// Whether a broker is registered and not fenced.
-    pub fn is_alive(&self, id: i32) -> bool {
+    pub fn is_unfenced(&self, id: i32) -> bool {
         self.broker(id).is_some_and(|broker| !broker.fenced)
     }
 
-    /// Whether it is alive and not shutting down.
+    /// Whether a broker is unfenced and not shutting down.
     pub fn is_active(&self, id: i32) -> bool {
-        self.is_alive(id) && !self.broker(id).is_some_and(|broker| broker.in_controlled_shutdown)
+        self.is_unfenced(id) && !self.broker(id).is_some_and(|broker| broker.in_controlled_shutdown)
     }
 
     /// The processes that were refused because a broker had their id, oldest first.
@@ -145,7 +145,7 @@ impl MetadataImage {
 
     /// The replicas whose brokers or directories are gone.
     pub fn offline_replicas(&self, partition: &PartitionImage) -> Vec<i32> {
-        let is_offline = |id: &i32| !self.is_alive(*id) || !self.has_directory(partition, *id);
+        let is_offline = |id: &i32| !self.is_unfenced(*id) || !self.has_directory(partition, *id);
         partition.replicas.iter().copied().filter(is_offline).collect()
     }
 
@@ -221,7 +221,7 @@ impl MetadataImage {
 
     /// The same, unless the broker is fenced.
     pub(crate) fn broker_address(&self, id: i32) -> Option<raft::Address> {
-        self.inter_broker_address(id).filter(|_| self.is_alive(id))
+        self.inter_broker_address(id).filter(|_| self.is_unfenced(id))
     }
 
     /// Those of all unfenced brokers.
@@ -233,7 +233,7 @@ impl MetadataImage {
     pub fn live_endpoints(&self, local: SocketAddr) -> Vec<Endpoint> {
         self.brokers()
             .into_iter()
-            .filter(|id| self.is_alive(*id))
+            .filter(|id| self.is_unfenced(*id))
             .flat_map(|id| self.client_endpoints(id, local))
             .collect()
     }
@@ -260,7 +260,7 @@ impl MetadataImage {
     /// The broker that clients are to send administration to. Any that is alive will do, since all forward it.
     pub(crate) fn controller_for_clients(&self) -> i32 {
         let mut candidates = self.controller_id().into_iter().chain([self.settings.node_id]).chain(self.brokers());
-        candidates.find(|id| self.is_alive(*id)).unwrap_or(-1)
+        candidates.find(|id| self.is_unfenced(*id)).unwrap_or(-1)
     }
 
     /// This image, as one of that cluster.

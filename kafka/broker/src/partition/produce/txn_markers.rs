@@ -11,14 +11,14 @@ use crate::partition::{PartitionKey, Partitions};
 use crate::store::Storage;
 use protocol::ErrorCode;
 use protocol::batch::Marker;
-use protocol::region::revoked_from;
+use protocol::region::is_rollback_marker;
 
 impl<S: Storage> Partitions<S> {
     /// Appends a marker, and responds once the high watermark has passed it. `decided_ms` is the time of the
     /// coordinator's prepare record, if known.
     ///
-    /// An ordinary marker is checked, appended and awaited. The two special cases, a revocation and a read-only region,
-    /// arise only with replication between regions.
+    /// An ordinary marker is checked, appended and awaited. The two special cases, a rollback marker and a read-only
+    /// region, arise only with replication between regions.
     pub(super) fn try_append_marker(
         &mut self,
         now: Now,
@@ -29,10 +29,9 @@ impl<S: Storage> Partitions<S> {
     ) -> Result<Attempt, ProduceError> {
         let TxnMarkerParams { producer_id, epoch, marker, .. } = *params;
 
-        // A region failover rolls back the commits that were only partly replicated. It does so with a "revocation": an
-        // abort marker that also aborts committed records. `revoked_from` computes the first of them from the marker's
-        // offset. Only the kind of marker matters here, so any offset will do.
-        let is_revocation = revoked_from(marker, 0).is_some();
+        // A region failover rolls back the commits that were only partly replicated. It does so with a rollback
+        // marker: an abort marker that also aborts committed records.
+        let is_rollback = is_rollback_marker(marker);
         let partition = self.partition(&key)?;
 
         // In a cluster that now replicates another region, a marker is appended only if its transaction began with this
@@ -40,7 +39,7 @@ impl<S: Storage> Partitions<S> {
         let open = partition.producers.transactions.open_transaction(producer_id);
         if partition.region.is_read_only()
             && partition.leader().is_ok()
-            && !is_revocation
+            && !is_rollback
             && open.is_none_or(|open| Offset(open.first) < partition.first_own_offset(&self.store))
         {
             self.respond(reply_to, PartitionResponse::WriteTxnMarker(Ok(())));
@@ -53,8 +52,8 @@ impl<S: Storage> Partitions<S> {
         if is_offsets_topic && (self.replays.is_running(partition.log) || partition.purgatory.has_replay()) {
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
-        let to_append = if is_revocation {
-            partition.revocation_at_log_end(&self.store, marker)?
+        let to_append = if is_rollback {
+            partition.rollback_marker_at_log_end(&self.store, marker)?
         } else {
             partition.check_marker(params)?;
             marker
@@ -67,7 +66,8 @@ impl<S: Storage> Partitions<S> {
             return Ok(Attempt::Blocked);
         }
 
-        // A verification in flight may confirm the transaction that this marker has just ended.
+        // Invalidate the producer's in-flight verifications (KIP-890), as Kafka's `VerificationGuard` does. Otherwise a
+        // late success would admit a batch of the ended transaction after its marker.
         let Some(partition) = self.table.get_mut(&key) else { return Ok(Attempt::Done) };
         partition.purgatory.verifications_mut().handle_marker(params);
 
@@ -87,12 +87,13 @@ impl<S: Storage> Partitions<S> {
 impl<C> Partition<C> {
     /// Rejects a marker from a fenced coordinator, or for an earlier transaction of the producer.
     fn check_marker(&self, params: &TxnMarkerParams) -> Result<(), ErrorCode> {
-        let TxnMarkerParams { producer_id, epoch, marker, bumps_epoch, may_be_stale } = *params;
+        let TxnMarkerParams { producer_id, epoch, marker, bumps_epoch, .. } = *params;
         // The highest producer id is reserved for the markers with which a mirror skips offsets deleted at its source.
         if !(0..Marker::GAP_PRODUCER_ID).contains(&producer_id) || epoch < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
-        if may_be_stale && marker.coordinator_epoch < self.producers.coordinator_epoch(producer_id) {
+        if params.checks_coordinator_epoch() && marker.coordinator_epoch < self.producers.coordinator_epoch(producer_id)
+        {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
 

@@ -24,7 +24,7 @@ impl<C> Partition<C> {
     /// Adjusts a revocation for an append at the log end offset. The marker encodes the first revoked offset as a
     /// distance from its own offset, and the controller has computed that distance from the end of the primary's
     /// records.
-    pub(in crate::partition) fn revocation_at_log_end(
+    pub(in crate::partition) fn rollback_marker_at_log_end(
         &self,
         store: &impl Storage,
         requested: Marker,

@@ -44,7 +44,7 @@ impl<S: Storage> Repairs<'_, S> {
             let Some(partition) = self.replicas.table.get_mut(&key) else { continue };
             let Some(repair) = &mut partition.repair.progress else { continue };
 
-            let alive = state.replicas.iter().filter(|id| image.is_alive(**id));
+            let alive = state.replicas.iter().filter(|id| image.is_unfenced(**id));
             let broker_epochs = alive.fold(0, |sum: i64, id| sum.wrapping_add(image.broker_epoch(*id)));
             repair.update_peers((state.partition_epoch, broker_epochs));
 
@@ -73,7 +73,7 @@ impl<S: Storage> Repairs<'_, S> {
                         partition.repair.bucket_peer.get_or_insert_default().fetch_id = Some(self.state.fetch_id);
                     }
                     Some(peer) if !image.sends_reports(peer) => repair.record_failure(peer, PeerFailure::Unusable),
-                    Some(peer) if !image.is_alive(peer) => repair.record_failure(peer, PeerFailure::Unavailable),
+                    Some(peer) if !image.is_unfenced(peer) => repair.record_failure(peer, PeerFailure::Unavailable),
                     Some(peer) => {
                         let purpose = FetchPurpose::Range { id: self.state.fetch_id, next_epoch: range.next_epoch };
                         fetches.push(RepairFetch { key, peer, offset: range.offsets.start, purpose });

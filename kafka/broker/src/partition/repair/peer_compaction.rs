@@ -66,7 +66,7 @@ impl<S: Storage> Repairs<'_, S> {
 
             // Kafka and older releases take no part in repairs.
             for peer in replicas.filter(|id| *id != self.replicas.settings.node_id && image.sends_reports(*id)) {
-                if image.is_alive(peer) {
+                if image.is_unfenced(peer) {
                     pending.in_flight += 1;
                     fetches.push(RepairFetch { key, peer, offset: NO_OFFSET, purpose: FetchPurpose::FirstDirty });
                 } else {

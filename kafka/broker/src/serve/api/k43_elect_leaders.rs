@@ -36,7 +36,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     for (topic, partitions) in requested {
         let mut partition_result = Vec::new();
         for partition_id in partitions {
-            let (logs, sessions, partition) = (&controller.logs, &controller.sessions, (&*topic, partition_id));
+            let (logs, sessions, partition) =
+                (&controller.replica_log_reports, &controller.sessions, (&*topic, partition_id));
             let outcome = match body.election_type {
                 0 => plan.elect_leader(&topic, partition_id, Election::Preferred).map(|()| None),
                 1 => plan.elect_unclean(logs, sessions, partition, planning.now.mono_ms).map(|()| None),

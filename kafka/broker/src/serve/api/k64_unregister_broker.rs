@@ -16,7 +16,7 @@ use protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let id = request.body(UnregisterBrokerRequest::decode)?.broker_id;
     let mut plan = planning.controller.plan();
-    let outcome = if plan.image().is_alive(plan.image().settings().node_of(id)) {
+    let outcome = if plan.image().is_unfenced(plan.image().settings().node_of(id)) {
         Err(invalid(format!("Broker {id} is running: stop it before it is unregistered")))
     } else if plan.image().broker(id).is_none() {
         Err(Rejection::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {id} is not currently registered")))

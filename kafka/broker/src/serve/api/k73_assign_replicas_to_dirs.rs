@@ -30,7 +30,12 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             {
                 planning.controller.sessions.note_unreachable(body.broker_id, &partition.isr, planning.now.mono_ms);
             }
-            plan.handle_report(&mut planning.controller.logs, body.broker_id, report, planning.now.mono_ms);
+            plan.handle_report(
+                &mut planning.controller.replica_log_reports,
+                body.broker_id,
+                report,
+                planning.now.mono_ms,
+            );
         }
     }
 

@@ -33,7 +33,7 @@ impl<S: Storage> Broker<S> {
     pub(super) fn drive_forwards(&mut self, timer: &mut Timer) {
         let applied = self.cluster.membership.as_ref().map(|it| it.applied());
         self.cluster.forwards.follow_users(&self.image);
-        let has_caught_up = self.image.is_alive(self.settings.node_id) || self.controller_host.controller.is_some();
+        let has_caught_up = self.image.is_unfenced(self.settings.node_id) || self.controller_host.controller.is_some();
         if applied.is_some() && has_caught_up {
             self.cluster.forwards.send_first_users(context!(self), timer);
         }

@@ -50,7 +50,7 @@ impl Connections {
     /// hanging metadata log does not show it. A response would send the client straight back here. Ringlog's tools are
     /// served, to diagnose the node.
     pub(in crate::serve) fn withholds_metadata(&mut self, cx: &mut Context<'_, impl Chunk>, origin: Origin) -> bool {
-        if !(cx.image.health().is_fenced_for_disk && cx.image.is_alive(cx.settings.node_id)) {
+        if !(cx.image.health().is_fenced_for_disk && cx.image.is_unfenced(cx.settings.node_id)) {
             return false;
         }
         let software = self.by_id.get(&origin.conn).and_then(|conn| conn.software.as_ref());

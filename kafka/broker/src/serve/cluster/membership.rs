@@ -7,7 +7,7 @@ use crate::controller::ChangeTicket;
 use crate::cores::Endpoint;
 use crate::io::Timer;
 use crate::log_dirs::DirId;
-use crate::membership::{MemberEvent, Membership, SenderVerdict};
+use crate::membership::{Membership, MembershipEvent, SenderVerdict};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
 use crate::serve::host::Effect;
@@ -24,8 +24,8 @@ impl<C> Cluster<C> {
 
     /// See [`Membership::controllers`].
     pub(crate) fn controllers(&self, image: &MetadataImage, listener: &str) -> (i32, Vec<Endpoint>) {
-        let member = self.membership.as_ref();
-        member.map_or((-1, Vec::new()), |it| it.controllers(image, listener))
+        let membership = self.membership.as_ref();
+        membership.map_or((-1, Vec::new()), |it| it.controllers(image, listener))
     }
 
     /// Records that a shard has applied the metadata log up to this offset.
@@ -40,8 +40,10 @@ impl<C> Cluster<C> {
 impl<S: Storage> Broker<S> {
     /// Joins the metadata quorum with the recovered metadata log.
     pub(in crate::serve) fn start_quorum(&mut self) {
-        let (found, restored) = (std::mem::take(&mut self.cluster.found), self.cluster.restored.take().map(|it| *it));
-        match Membership::new(self.now, &self.settings, self.shard_count, found, restored, self.cluster.lost) {
+        let on_disk = std::mem::take(&mut self.cluster.metadata_on_disk);
+        let snapshot = self.cluster.decoded_snapshot.take().map(|it| *it);
+        let log_before_corruption = self.cluster.log_before_corruption;
+        match Membership::new(self.now, &self.settings, self.shard_count, on_disk, snapshot, log_before_corruption) {
             Ok(mut membership) => {
                 let (probe_contents, committed) = std::mem::take(&mut self.cluster.previous_run);
                 membership.adopt_previous_run(&probe_contents, committed);
@@ -202,7 +204,7 @@ impl<S: Storage> Broker<S> {
         }
 
         let Some(membership) = &mut self.cluster.membership else { return };
-        membership.drive(context!(self), self.controller_host.controller.as_ref(), &health, cluster, timer);
+        membership.drive_lifecycle(context!(self), self.controller_host.controller.as_ref(), &health, cluster, timer);
         if membership.is_leaving() {
             self.drain_quorum();
         }
@@ -218,26 +220,26 @@ impl<S: Storage> Broker<S> {
             && let Some(event) = membership.poll_event(context!(self), cluster)
         {
             match event {
-                MemberEvent::Respond(origin, header, reply) => {
+                MembershipEvent::Respond(origin, header, reply) => {
                     self.respond(origin, &header, |w, version| reply.encode(w, version))
                 }
-                MemberEvent::Disk(op) => self.effects.push_back(Effect::Cluster(ClusterEffect::Disk(op))),
-                MemberEvent::Committed(offset) => {
+                MembershipEvent::Disk(op) => self.effects.push_back(Effect::Cluster(ClusterEffect::Disk(op))),
+                MembershipEvent::Committed(offset) => {
                     let Some(controller) = self.controller_host.controller() else { continue };
-                    membership.commit(controller, offset);
+                    membership.on_committed(controller, offset);
                     self.drive_controller();
                 }
-                MemberEvent::Leader(leader) => {
+                MembershipEvent::Leader(leader) => {
                     let controller = membership.leader_changed(context!(self), leader, cluster);
                     self.resign_controller();
                     self.controller_host.controller = controller;
                     self.drive_controller();
                 }
-                MemberEvent::Stopped => {
+                MembershipEvent::Stopped => {
                     self.cluster.leave();
                     self.broadcast(|| ShardMessage::ShutdownAllowed);
                 }
-                MemberEvent::Failed(reason) => self.fail_node(reason),
+                MembershipEvent::Failed(reason) => self.fail_node(reason),
             }
         }
     }

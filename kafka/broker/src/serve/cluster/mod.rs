@@ -29,7 +29,7 @@ use crate::controller::balancer::Measurement;
 use crate::controller::producer_ids::Block;
 use crate::fetcher::{FetchCall, Fetchers};
 use crate::io::{LeaderEpoch, Timer};
-use crate::membership::{MemberCall, Membership};
+use crate::membership::{Membership, MembershipCall};
 use crate::metadata::MetadataImage;
 use crate::metadata::replay::Replay;
 use crate::quota::Kind;
@@ -81,7 +81,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Member(MemberCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), LastPoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall) }
+purposes! { Membership(MembershipCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), LastPoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall) }
 
 /// A shard's state for communicating with other nodes.
 #[derive(Debug)]
@@ -89,11 +89,11 @@ pub(crate) struct Cluster<C> {
     /// The outgoing connections, and the requests in flight on them.
     pub(super) links: Links<Purpose, C>,
     /// The recovered metadata log, until [`Broker::start`].
-    found: FoundMetadata,
-    /// The snapshot in `found`, if recovery has decoded it.
-    restored: Option<Box<Replay>>,
+    metadata_on_disk: FoundMetadata,
+    /// The snapshot in `metadata_on_disk`, if recovery has decoded it.
+    decoded_snapshot: Option<Box<Replay>>,
     /// The end and `kraft.version` of a damaged metadata log that is being fetched again; zero otherwise.
-    lost: (raft::OffsetAndEpoch, i16),
+    log_before_corruption: (raft::OffsetAndEpoch, i16),
     /// The arguments of [`Broker::adopt_previous_run`], until [`Broker::start`].
     previous_run: (Vec<Vec<u8>>, raft::OffsetAndEpoch),
     /// On shard 0, after [`Broker::start`].
@@ -126,9 +126,9 @@ impl<C: Chunk> Cluster<C> {
     pub(super) fn new(settings: &crate::BrokerSettings) -> Self {
         Cluster {
             links: Links::new(settings),
-            found: FoundMetadata::default(),
-            restored: None,
-            lost: Default::default(),
+            metadata_on_disk: FoundMetadata::default(),
+            decoded_snapshot: None,
+            log_before_corruption: Default::default(),
             previous_run: Default::default(),
             membership: None,
             forwards: Forwards::new(),
@@ -164,20 +164,21 @@ impl<S: Storage> Broker<S> {
     /// Sets the recovered metadata log, which only shard 0 uses, and the checkpointed high watermarks. Call it before
     /// [`Broker::start`].
     pub fn adopt_cluster(&mut self, metadata: FoundMetadata, high_watermarks: HighWatermarks) {
-        self.cluster.found = metadata;
+        self.cluster.metadata_on_disk = metadata;
         self.partitions.load_checkpoint(high_watermarks);
     }
 
     /// Reuses the snapshot that an `earlier` read of the metadata log decoded, if the adopted log has the same
     /// snapshot. Call it after [`Broker::adopt_cluster`].
     pub fn reuse_snapshot(&mut self, earlier: &FoundMetadata, restored: &Replay) {
-        self.cluster.restored = (earlier.snapshot == self.cluster.found.snapshot).then(|| Box::new(restored.clone()));
+        self.cluster.decoded_snapshot =
+            (earlier.snapshot == self.cluster.metadata_on_disk.snapshot).then(|| Box::new(restored.clone()));
     }
 
     /// Records that the adopted metadata log replaces a damaged one, which reached `end` and had this `kraft.version`.
     /// Call it on shard 0, before [`Broker::start`].
     pub fn adopt_metadata_loss(&mut self, end: raft::OffsetAndEpoch, kraft_version: i16) {
-        self.cluster.lost = (end, kraft_version);
+        self.cluster.log_before_corruption = (end, kraft_version);
     }
 
     /// Takes the last [`Broker::probe_contents`] of each log directory, empty where unreadable, and the last
@@ -192,7 +193,7 @@ impl<S: Storage> Broker<S> {
     pub fn has_joined(&self) -> bool {
         let lacks_users = self.cluster.forwards.lacks_first_users(&self.image);
         self.is_ready()
-            && (!self.settings.cluster().is_broker || (self.image.is_alive(self.settings.node_id) && !lacks_users))
+            && (!self.settings.cluster().is_broker || (self.image.is_unfenced(self.settings.node_id) && !lacks_users))
     }
 
     /// The epoch in which this node leads the quorum, while it does. On shard 0.
@@ -298,9 +299,9 @@ impl<S: Storage> Broker<S> {
     /// Passes a response, or the failure of a request, to the state machine that sent the request.
     fn handle_call_outcome(&mut self, purpose: Purpose, outcome: &Outcome<S::Chunk>, cluster: &ClusterSettings) {
         match purpose {
-            Purpose::Member(call) => {
+            Purpose::Membership(call) => {
                 let Some(membership) = &mut self.cluster.membership else { return };
-                let is_quorum_call = matches!(call, MemberCall::Quorum(..));
+                let is_quorum_call = matches!(call, MembershipCall::Quorum(..));
                 match membership.handle_response(self.now, call, outcome, cluster) {
                     Ok(()) if is_quorum_call => self.drain_quorum(),
                     Ok(()) => {}

@@ -34,7 +34,7 @@ const SHUTDOWN_MS_MAX: u64 = 20_000;
 
 /// The broker's registration and heartbeat state. Shard 0 only.
 #[derive(Debug, Default)]
-pub(crate) struct Member {
+pub(crate) struct BrokerLifecycle {
     pub(crate) incarnation: Uuid,
     past: Predecessors,
     pub(crate) probe_files: ProbeFiles,
@@ -59,20 +59,20 @@ pub(crate) struct Member {
     pub(crate) has_wrong_backup_password: bool,
 }
 
-impl Member {
-    pub(crate) fn new(settings: &BrokerSettings, found: &FoundMetadata) -> Member {
+impl BrokerLifecycle {
+    pub(crate) fn new(settings: &BrokerSettings, found: &FoundMetadata) -> BrokerLifecycle {
         let was_empty = found.log.is_empty() && found.snapshot.as_ref().is_none_or(|(id, _)| id.offset == 0);
         let past = found.predecessors.clone();
-        Member { incarnation: incarnation_id(settings), past, was_empty, ..Member::default() }
+        BrokerLifecycle { incarnation: incarnation_id(settings), past, was_empty, ..BrokerLifecycle::default() }
     }
 
     /// The incarnation id of this process, then those of the earlier ones in its log directories.
-    pub(crate) fn processes(&self) -> impl Iterator<Item = Uuid> {
+    pub(crate) fn incarnation_ids(&self) -> impl Iterator<Item = Uuid> {
         std::iter::once(self.incarnation).chain(self.past.incarnations.iter().copied())
     }
 
     /// Looks for this process's registration in the committed metadata. An error is fatal to the broker.
-    pub(crate) fn follow(&mut self, image: &MetadataImage) -> Result<(), String> {
+    pub(crate) fn apply_image(&mut self, image: &MetadataImage) -> Result<(), String> {
         let id = image.settings().node_id;
         match image.broker(id) {
             Some(own) if own.incarnation_id == self.incarnation => self.epoch = Some(own.broker_epoch),
@@ -104,7 +104,7 @@ impl Member {
     /// previous response.
     pub(crate) fn is_due(&mut self, image: &MetadataImage, cluster: &ClusterSettings, timer: &mut Timer) -> bool {
         let is_waiting =
-            self.leaving.is_some() || !image.is_alive(image.settings().node_id) || has_unregistered_cordons(image);
+            self.leaving.is_some() || !image.is_unfenced(image.settings().node_id) || has_unregistered_cordons(image);
         let pause_ms = match self.in_flight {
             0 if self.has_failed => CONTROLLER_RETRY_MS,
             0 if is_waiting => FAST_HEARTBEAT_MS,
@@ -129,7 +129,12 @@ impl Member {
     }
 
     /// Builds the BrokerRegistration request. `image` must be up to date.
-    pub(crate) fn registration(&self, image: &MetadataImage, cluster: &ClusterSettings, voters: &VoterSet) -> Call {
+    pub(crate) fn registration_request(
+        &self,
+        image: &MetadataImage,
+        cluster: &ClusterSettings,
+        voters: &VoterSet,
+    ) -> Call {
         let (settings, broker_id) = (image.settings(), image.settings().node_id);
         // Where logs are compared, each replica reports whether it may have lost its end, so one topic need not cost all their eligibility.
         let previous = if always_compares_logs(image, voters) {
@@ -229,7 +234,7 @@ impl Member {
                     .endpoint(id, &cluster.inter_broker_listener_name)
                     .map(|at| format!(" at {}:{}", at.host, at.port));
                 let is_rejected = image.duplicates().iter().any(|it| it.incarnation_id == self.incarnation);
-                let (at, is_down) = (at.unwrap_or_default(), !image.is_alive(id));
+                let (at, is_down) = (at.unwrap_or_default(), !image.is_unfenced(id));
                 let mut text = if is_rejected && is_down {
                     format!("these log directories were refused as a duplicate of broker {id}{at}")
                 } else {
@@ -273,7 +278,7 @@ impl Member {
     }
 
     /// Builds the BrokerHeartbeat request. All shards have applied the metadata below offset `applied`.
-    pub(crate) fn heartbeat(
+    pub(crate) fn heartbeat_request(
         &self,
         image: &MetadataImage,
         cluster: &ClusterSettings,
@@ -342,7 +347,7 @@ impl Member {
     }
 
     /// Begins a controlled shutdown.
-    pub(crate) fn leave(&mut self, now_ms: u64) {
+    pub(crate) fn begin_controlled_shutdown(&mut self, now_ms: u64) {
         self.leaving.get_or_insert((now_ms, now_ms + if self.epoch.is_some() { SHUTDOWN_SILENCE_MS } else { 0 }));
     }
 

@@ -139,8 +139,7 @@ impl PastIndex {
                     let known_count = plan.missing.len();
                     self.sections.add_runs(&mut plan, partition, std::slice::from_ref(run));
                     // The base may be far older than the point, whose extents have replaced the run's objects since.
-                    // Above the checkpoint, only the run's own leader is known to have uploaded the same records. That
-                    // is the whole log of a topic that was deleted while the point was taken.
+                    // Above the checkpoint, only the run's own leader is known to have uploaded the same records.
                     let epoch = run.writer.leader_epoch;
                     let by_writer = Moment { first_epoch: epoch, leader_epoch: epoch, ..at_point };
                     let moment_of =
@@ -229,11 +228,14 @@ impl Timeline {
             }
         }
 
-        // The checkpoint may have been reached by an extent that no footer shows.
-        if !bounds.is_waived {
-            // A later leader may have uploaded it, if the view has followed that one.
-            let leader_epoch = view.writer.map_or(-1, |writer| writer.leader_epoch).max(bounds.leader_epoch);
-            view.push(bounds.high_watermark, |offsets| Part::Extents(offsets, Moment { leader_epoch, ..at_point }));
+        // The checkpoint may have been reached by an extent that no footer shows. A later leader may have uploaded it, if
+        // the view has followed that one.
+        let leader_epoch = view.writer.map_or(-1, |writer| writer.leader_epoch).max(bounds.leader_epoch);
+        let moment = Moment { leader_epoch, ..at_point };
+        // A waived log's high watermark is an earlier point's. It still holds if no footer shows a change.
+        let is_unchanged = || view.writer.is_none() && pool.covers(&(view.offsets.end..bounds.high_watermark), moment);
+        if !bounds.is_waived || is_unchanged() {
+            view.push(bounds.high_watermark, |offsets| Part::Extents(offsets, moment));
         }
         view
     }

@@ -38,6 +38,15 @@ impl Rig {
         let (topic_id, index, high_watermark) = (topic().id, 0, offsets.end);
         let partition =
             PartitionCheckpoint { topic_id, index, high_watermark, scan_from: 0, settled_below: 0, is_waived: false };
+        self.write_point(
+            taken_ms,
+            partition,
+            LogPosition { topic_id, index, leader_epoch, log_start: offsets.start },
+            start_ms,
+        );
+    }
+
+    fn write_point(&self, taken_ms: i64, partition: PartitionCheckpoint, position: LogPosition, start_ms: Option<i64>) {
         let point = NewPoint {
             taken_ms,
             checkpoint: Some(Arc::new(Checkpoint { partitions: vec![partition], groups: Vec::new() })),
@@ -47,7 +56,7 @@ impl Rig {
                 .then(|| Arc::new(Snapshot { topics: vec![topic()], ..Snapshot::default() })),
             cipher: Arc::new(Password(7)),
         };
-        let positions = vec![LogPosition { topic_id, index, leader_epoch, log_start: offsets.start }];
+        let positions = vec![position];
         self.write_head(HeadOperation::Begin, Window::default());
         self.write_head(HeadOperation::Write(Some(point)), Window { positions, start_ms });
     }
@@ -171,7 +180,7 @@ fn extents_replace_the_expired_objects_of_an_old_base() {
     assert_eq!(rig.restore_at(10), batches(0..6, 1));
 }
 
-/// The checkpoint has no high watermark for a topic that was deleted while the point was taken.
+/// The checkpoint has no high watermark for a topic that is newer than it.
 #[test]
 fn its_leaders_extents_replace_expired_objects_above_the_checkpoint() {
     let (rig, mut leader) = (Rig::new(), Leader::new(1));
@@ -181,6 +190,17 @@ fn its_leaders_extents_replace_expired_objects_above_the_checkpoint() {
     leader.cut(&rig, 0..6);
     rig.world.store().delete_now(&expired);
     rig.take_point(10, 1, 0..0, None);
+    assert_eq!(rig.restore_at(LATE_MS), batches(0..6, 1));
+}
+
+#[test]
+fn a_waived_log_that_no_footer_lists_is_restored_from_its_extents() {
+    let rig = Rig::new();
+    rig.append(1, 0..6).unwrap();
+    let (topic_id, index) = (topic().id, 0);
+    let partition =
+        PartitionCheckpoint { topic_id, index, high_watermark: 6, scan_from: 0, settled_below: 0, is_waived: true };
+    rig.write_point(10, partition, LogPosition { topic_id, index, leader_epoch: 1, log_start: 0 }, None);
     assert_eq!(rig.restore_at(LATE_MS), batches(0..6, 1));
 }
 

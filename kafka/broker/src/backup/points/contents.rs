@@ -1,6 +1,6 @@
 //! Turns a sample and a metadata image into the checkpoint and the snapshot of a restore point.
 
-use super::calls::{Offsets, leaders};
+use super::calls::Offsets;
 use super::sampler::Sample;
 use crate::PartitionKey;
 use crate::config::resource::ResourceType;
@@ -15,9 +15,10 @@ use tiering::backup::{Checkpoint, GroupCheckpoint, GroupOffset, PartitionCheckpo
 use tiering::past::LogPosition;
 
 /// What `sample` lacks, because it has not waited for a partition or a coordinator, is taken from the `previous` checkpoint.
-pub(super) fn checkpoint(image: &MetadataImage, sample: &Sample, previous: &Checkpoint) -> Checkpoint {
+/// The current metadata plays no part: a topic that was deleted after the sample is still in the sample's snapshot.
+pub(super) fn checkpoint(sample: &Sample, previous: &Checkpoint) -> Checkpoint {
     let earlier = previous.partitions.iter().map(|it| (key_of(it.topic_id, it.index), it)).collect_map();
-    let keys = leaders(image).map(|(key, _)| key).filter(|key| sample.checkpoint.ends.contains_key(key));
+    let keys = sample.checkpoint.ends.keys().copied();
     let partitions = keys.map(|key| (key, partition(sample, key, earlier.get(&key).copied()))).collect_map();
 
     let sampled = sample.checkpoint.offsets.iter().map(|(name, offsets)| GroupCheckpoint {
@@ -127,8 +128,8 @@ mod tests {
     /// `end` is `None` for a partition that is offline and waived.
     fn sample(end: Option<i64>, group: &str, committed: i64) -> Sample {
         let mut sample = Sample::default();
+        sample.checkpoint.ends.insert(KEY, end);
         for key in [KEY, DELETED] {
-            sample.checkpoint.ends.insert(key, end);
             sample.checkpoint.offsets.entry(group.to_owned()).or_default().insert(key, Committed::at(committed));
             sample.high_watermarks.extend(end.map(|end| (key, end)));
             sample.bounds.extend(end.map(|end| (key, Bounds { scan_from: end - 2, settled_below: end - 1 })));
@@ -143,13 +144,13 @@ mod tests {
 
     #[test]
     fn a_checkpoint_names_nothing_that_the_bucket_lacks() {
-        let first = checkpoint(&image(), &sample(Some(10), "a", 12), &Checkpoint::default());
+        let first = checkpoint(&sample(Some(10), "a", 12), &Checkpoint::default());
         assert_eq!((first.partitions.len(), offsets(&first)), (1, vec![("a", 10)]));
 
         let mut stalled = sample(None, "b", 20);
         for (is_partial, expected) in [(false, vec![("b", 10)]), (true, vec![("a", 10), ("b", 10)])] {
             stalled.checkpoint.is_partial = is_partial;
-            let second = checkpoint(&image(), &stalled, &first);
+            let second = checkpoint(&stalled, &first);
             assert_eq!(second.partitions, [PartitionCheckpoint { is_waived: true, ..first.partitions[0] }]);
             assert_eq!(offsets(&second), expected);
         }

@@ -341,7 +341,7 @@ impl Point {
         let taken_ms = cx.now.wall_ms.saturating_sub_unsigned(cx.now.mono_ms - sample.checkpoint.started_ms);
         let is_purging = cx.image.backup_value(PURGING_SINCE_MS).is_some();
         let window = WindowState::next(cx.image, taken_ms, elapsed_ms, settings.deleted_retention_ms);
-        let checkpoint = Arc::new(contents::checkpoint(cx.image, &sample, previous));
+        let checkpoint = Arc::new(contents::checkpoint(&sample, previous));
         Point {
             taken_ms,
             window,

@@ -340,7 +340,8 @@ impl Sampler {
             self.pending.push(checkpoint);
         }
 
-        let checkpoint = self.pending.take_reached(&self.positions)?;
+        let mut checkpoint = self.pending.take_reached(&self.positions)?;
+        checkpoint.ends.retain(|key, _| image.partition(*key).is_some());
         high_watermarks.retain(|key, _| checkpoint.ends.contains_key(key));
         let stalled = self.stalls.reasons().map(|(key, _)| key);
         let waived = stalled.chain(checkpoint.waived.iter().copied()).collect_set();
@@ -408,10 +409,15 @@ impl Awaited {
         Awaited { sample, behind }
     }
 
-    /// A topic that has been deleted meanwhile is left out of the checkpoint.
+    /// A partition that is deleted while it is behind stays in the restore point, which has its topic. Nobody can tell any
+    /// more how far the bucket has it, so it is waived.
     fn handle_backed_up_ends(&mut self, image: &MetadataImage, ends: &Offsets) {
-        let wanted = &self.sample.high_watermarks;
-        self.behind.retain(|key| ends.get(key) < wanted.get(key) && image.partition(*key).is_some());
+        let sample = &mut self.sample;
+        self.behind.retain(|key| ends.get(key) < sample.high_watermarks.get(key));
+        for deleted in self.behind.extract_if(.., |key| image.partition(*key).is_none()) {
+            sample.high_watermarks.remove(&deleted);
+            sample.waived.insert(deleted);
+        }
     }
 
     /// Records that an unclean leader election has lost never reach the bucket.
@@ -446,6 +452,7 @@ impl Awaited {
 mod tests {
     use super::*;
     use crate::metadata::record;
+    use crate::region::checkpoint::Committed;
     use protocol::Uuid;
     use tiering::backup as bucket;
 
@@ -461,8 +468,8 @@ mod tests {
         image
     }
 
-    /// The restore point of two logs that end at `end`. While the baseline is read, `coordinator` leads the transaction log.
-    fn restore_point(coordinator: i32, end: i64, previous: &bucket::Checkpoint) -> bucket::Checkpoint {
+    /// The sample of two logs that end at `end`. While the baseline is read, `coordinator` leads the transaction log.
+    fn sample(coordinator: i32, end: i64) -> Sample {
         let ends = Offsets::from([(DATA, end), (DECISIONS, end)]);
         let mut listed = ends.clone();
         listed.retain(|key, _| *key == DATA || coordinator >= 0);
@@ -475,8 +482,30 @@ mod tests {
                 .positions
                 .insert(key, Position { last_stable: Some(end), is_compared: true, ..Position::default() });
         }
-        let sample = sampler.take_reached(&image(1), ends).unwrap();
-        contents::checkpoint(&image(1), &sample, previous)
+        sampler.take_reached(&image(1), ends).unwrap()
+    }
+
+    fn restore_point(coordinator: i32, end: i64, previous: &bucket::Checkpoint) -> bucket::Checkpoint {
+        contents::checkpoint(&sample(coordinator, end), previous)
+    }
+
+    #[test]
+    fn a_topic_that_is_deleted_after_the_sample_keeps_its_offsets() {
+        let previous = restore_point(1, 10, &bucket::Checkpoint::default());
+        let mut deleted = image(1);
+        deleted.apply(&record::remove_topic(DATA.topic)).unwrap();
+
+        for (backed_up_end, expected) in [(20, (20, false)), (15, (10, true))] {
+            let mut awaited = Awaited::of(sample(1, 20));
+            awaited.sample.checkpoint.offsets.entry("group".to_owned()).or_default().insert(DATA, Committed::at(7));
+            awaited.handle_backed_up_ends(&image(1), &Offsets::from([(DATA, backed_up_end)]));
+            awaited.handle_backed_up_ends(&deleted, &Offsets::from([(DECISIONS, 20)]));
+            assert!(awaited.behind.is_empty());
+
+            let bucket::Checkpoint { partitions, groups } = contents::checkpoint(&awaited.sample, &previous);
+            assert_eq!((partitions[0].high_watermark, partitions[0].is_waived), expected);
+            assert_eq!(groups[0].offsets[0].offset, 7);
+        }
     }
 
     #[test]

@@ -1,30 +1,43 @@
-//! A submitted schema: whether a subject already has it, and whether it is compatible.
+//! A submitted schema: whether a subject already has it, which id and text it gets, and whether it is compatible.
 //!
-//! Karapace compares type names as they are spelled, and Ringlog stores Avro's as Java prints them, and Protobuf's
-//! fully qualified. If a client spells them differently, Karapace adds an Avro version, and can refuse the Protobuf
-//! schema as incompatible. Ringlog finds Karapace's versions in their subjects, but may give such a schema a new id in
-//! another subject.
+//! Schemas are compared by their meaning, because clients print what they look up in their own ways. They are stored in the
+//! client's spelling, because Confluent's registry compares by that. `schemas::Schema::identity` has the rules.
+//!
+//! Karapace compares type names as they are spelled, and Ringlog stores Avro's as Java prints them. If a client spells them
+//! differently, Karapace adds a version. Ringlog finds Karapace's versions in their subjects, but may give such a schema a
+//! new id in another subject.
 
 use crate::error::{Error, Result};
 use crate::json::Json;
 use crate::parser::Parsed;
 use crate::record::{Content, Kind, Version};
-use crate::subject;
 use crate::view::{Action, View};
+use crate::{attributes, guid, subject};
 use schemas::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX};
-use schemas::{Policy, Strictness};
+use schemas::{Format, Policy, Storable, Strictness};
 use std::sync::Arc;
 
 /// A schema that has been parsed for one subject.
 pub(crate) struct Candidate<'a> {
     view: &'a View<'a>,
     subject: &'a str,
-    /// As it would be stored.
+    /// With the canonical or the normalized text.
     pub(crate) content: Content,
     /// The text as it was sent.
     submitted: String,
     parsed: Arc<Parsed>,
     is_normalized: bool,
+}
+
+/// What a stored schema differs in at most, the closest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Match {
+    /// The canonical forms are equal.
+    Layout,
+    /// The identities are equal, and so are Protobuf's message indexes.
+    Meaning,
+    /// The normalized forms are equal, which is enough for some requests.
+    Normalized,
 }
 
 impl<'a> Candidate<'a> {
@@ -67,15 +80,51 @@ impl<'a> Candidate<'a> {
                 )));
             }
         }
+        // As in Confluent, the setting covers Avro's names and defaults, which older releases of Avro did not check.
+        let is_enabled = state.inherited(Kind::Config, self.subject, "validateNewSchemas").and_then(Json::as_bool);
+        if is_enabled == Some(false) && self.parsed.schema.format() == Format::Avro {
+            return Ok(());
+        }
         let content = Content { text: self.submitted.clone(), ..self.content.clone() };
-        self.view.parser.parse(state, context, &content, Strictness::New).map(drop)
+        self.view.parser.parse(state, context, &content, Strictness::New).map(drop).map_err(|mut error| {
+            if self.parsed.schema.format() == Format::Avro {
+                error.message += " (to accept it anyway, set `validateNewSchemas` to false with PUT /config)";
+            }
+            error
+        })
     }
 
-    /// The newest of `versions` that has this schema. An exact match comes first, and needs no parsing.
+    /// The one of `versions` that has this schema: of those whose spelling is the closest, the newest.
     pub(crate) fn find<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
-        let similar = || versions.iter().rev().copied().filter(|it| self.has_attributes_of(&it.content));
+        // An exact match needs no parsing.
         let is_exact = |it: &&Version| it.content.text == self.content.text || it.content.text == self.submitted;
-        similar().find(is_exact).or_else(|| similar().find(|it| self.is_equivalent(it)))
+        let exact = self.similar(versions).filter(|it| self.has_references_of(&it.content)).find(is_exact);
+        if exact.is_some() {
+            return exact;
+        }
+
+        let mut best: Option<(Match, &Version)> = None;
+        for version in self.similar(versions) {
+            match self.compare(version) {
+                Some(Match::Layout) => return Some(version),
+                Some(found) if best.is_none_or(|(best, _)| found < best) => best = Some((found, version)),
+                _ => {}
+            }
+        }
+        best.map(|(_, version)| version)
+    }
+
+    /// Like [`Candidate::find`], and also finds the source of a generated Java class, which lacks some of its options.
+    ///
+    /// A registration must not do so, or those options could never be removed.
+    pub(crate) fn look_up<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
+        self.find(versions).or_else(|| {
+            let is_source = self.parsed.schema.source_test(&self.submitted)?;
+            self.similar(versions).find(|it| {
+                let stored = self.view.parser.stored(self.view.state, it);
+                stored.is_ok_and(|it| is_source(&it.schema) && self.has_indexes_of(&it))
+            })
+        })
     }
 
     /// Whether the version has the same schema, whatever either's text looks like.
@@ -83,26 +132,106 @@ impl<'a> Candidate<'a> {
         self.find(&[version]).is_some()
     }
 
-    /// Metadata and rules that the request leaves out match any.
-    fn has_attributes_of(&self, stored: &Content) -> bool {
-        let Content { format, references, metadata, rule_set, .. } = &self.content;
-        *format == stored.format
-            && references.len() == stored.references.len()
-            && references.iter().all(|it| stored.references.contains(it))
-            && (metadata.is_none() || *metadata == stored.metadata)
-            && (rule_set.is_none() || *rule_set == stored.rule_set)
+    /// The versions that can match, judged by all but their text, the newest first.
+    fn similar<'v>(&self, versions: &[&'v Version]) -> impl Iterator<Item = &'v Version> {
+        versions.iter().rev().copied().filter(|it| {
+            let (own, stored) = (&self.content, &*it.content);
+            // An Avro schema can define the types that the stored one takes from references.
+            own.format == stored.format
+                && (own.references.len() == stored.references.len() || own.format == "AVRO")
+                && own.references.iter().all(|it| stored.references.contains(it))
+                && attributes::select(own, stored)
+        })
     }
 
-    fn is_equivalent(&self, version: &Version) -> bool {
-        let Ok(stored) = self.view.parser.stored(self.view.state, version) else { return false };
+    /// For one of [`Candidate::similar`], whose references include its own.
+    fn has_references_of(&self, stored: &Content) -> bool {
+        self.content.references.len() == stored.references.len()
+    }
+
+    fn compare(&self, version: &Version) -> Option<Match> {
+        let stored = self.view.parser.stored(self.view.state, version).ok()?;
+        if stored.canonical == self.parsed.canonical && self.has_references_of(&version.content) {
+            return Some(Match::Layout);
+        }
+        let is_equivalent = self.parsed.schema.is_equivalent(&stored.schema);
+        if is_equivalent && self.has_indexes_of(&stored) {
+            return Some(Match::Meaning);
+        }
 
         // A Base64 descriptor has lost the spelling of its source, and another registry prints in its own way.
         let is_descriptor = self.content.format == "PROTOBUF" && !self.submitted.contains([' ', ';', '{']);
         // Karapace stores a JSON Schema with sorted keys, which is also one of our canonical forms.
         let is_sorted = self.content.format == "JSON" && stored.canonical == *stored.normalized();
-        let is_foreign = is_sorted || stored.canonical != version.content.text;
-        stored.canonical == self.parsed.canonical
-            || ((self.is_normalized || is_descriptor || is_foreign) && stored.normalized() == self.parsed.normalized())
+        let is_foreign = is_sorted || (stored.canonical != version.content.text && version.fingerprint.is_none());
+        let is_lenient =
+            (self.is_normalized || is_descriptor || is_foreign) && self.has_references_of(&version.content);
+        (is_lenient && (is_equivalent || stored.normalized() == self.parsed.normalized())).then_some(Match::Normalized)
+    }
+
+    /// Whether the message indexes in the client's records are right for the stored schema. Under `normalize`, Java computes them
+    /// for the normalized form.
+    fn has_indexes_of(&self, stored: &Parsed) -> bool {
+        let own = if self.is_normalized { Vec::new() } else { self.parsed.schema.shifted_messages() };
+        own == stored.schema.shifted_messages()
+    }
+
+    /// The version to store. It has the id that the schema has under another subject of the context, or else the next one.
+    pub(crate) fn to_version(&self, number: i32) -> Result<Version> {
+        let (state, context) = (self.view.state, subject::context(self.subject));
+        let (mut new, storable) = self.stored_form(number, 0);
+
+        // 0.4 stored the canonical text, and no fingerprint.
+        let by_text = [&*new.content, &self.content].into_iter().flat_map(|it| state.with_guid(guid::of_text(it)));
+        let by_meaning = new.fingerprint.into_iter().flat_map(|it| state.with_fingerprint(it));
+        // Another registry may have given one id to two schemas. It then stands for the first.
+        let first = |id: i32| state.with_id(id).iter().find(|it| it.context() == context);
+
+        let is_same = |known: &&Arc<Version>| {
+            let (own, other) = (&*new.content, &*known.content);
+            let is_same_schema =
+                || storable.can_share(&other.text) && self.compare(known).is_some_and(|it| it <= Match::Meaning);
+            own.format == other.format
+                && own.references == other.references
+                && (&own.metadata, &own.rule_set) == (&other.metadata, &other.rule_set)
+                && (own.text == other.text || is_same_schema())
+        };
+        Ok(match by_text.chain(by_meaning).filter_map(|it| first(it.id)).find(is_same) {
+            Some(known) => known.copy_to(self.subject, number),
+            None => {
+                new.id = state.mark.next(context)?;
+                new
+            }
+        })
+    }
+
+    /// The version to store with this id.
+    pub(crate) fn new_version(&self, number: i32, id: i32) -> Version {
+        self.stored_form(number, id).0
+    }
+
+    fn stored_form(&self, number: i32, id: i32) -> (Version, Storable) {
+        let (schema, context) = (&self.parsed.schema, subject::context(self.subject));
+        let storable = if self.is_normalized {
+            schema.storable_normalized(&self.submitted)
+        } else {
+            schema.storable(&self.submitted)
+        };
+        let mut content = Content { text: storable.text.clone(), ..self.content.clone() };
+        if schema.format() != Format::Protobuf {
+            return (Version::new(self.subject, number, id, content), storable);
+        }
+
+        // In Confluent's spelling, a declaration can shadow an option's name, and a descriptor can exceed a limit.
+        let again = self.view.parser.parse(self.view.state, context, &content, Strictness::Stored);
+        if content.text.is_empty() || !again.is_ok_and(|it| it.schema.is_equivalent(schema) && self.has_indexes_of(&it))
+        {
+            content.text.clone_from(&self.content.text);
+        }
+        let fingerprint = guid::fingerprint(&content, &schema.identity());
+        let mut version = Version::new(self.subject, number, id, content);
+        version.fingerprint = Some(fingerprint);
+        (version, storable)
     }
 
     /// The versions that a registration is checked against, the newest first.

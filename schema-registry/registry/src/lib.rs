@@ -3,9 +3,11 @@
 //! The pure core is `record`, `state`, `request`, `read` and `decide`. `store` and `write` connect it to the topic through `log`, and
 //! [`Registry`] to its callers. The crate is internal to Ringlog, and its interface can change in any release.
 
+mod attributes;
 mod candidate;
 mod decide;
 mod error;
+mod guid;
 mod host;
 mod http;
 mod ids;

@@ -12,6 +12,8 @@ pub(crate) const BATCH_BYTES_MAX: usize = 1_000_000;
 pub(crate) const SUBJECT_BYTES_MAX: usize = 1024;
 /// The size of all contexts that have ever had a schema. They are in the mark, which every batch ends with.
 pub(crate) const CONTEXTS_BYTES_MAX: usize = 32 << 10;
+/// The number of missing `CONTEXT` records that one change adds.
+pub(crate) const CONTEXT_RECORDS_MAX: usize = 32;
 /// The number of threads that parse or compare schemas at once.
 pub(crate) const PARSES_MAX: usize = 2;
 /// The text of the schemas in each of the parse cache's two generations.

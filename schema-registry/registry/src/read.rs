@@ -58,7 +58,7 @@ pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
         Read::Lookup(name, content) => {
             let subject = readable(name)?;
             let versions = view.versions(&subject)?;
-            let found = Candidate::new(view, &subject, content.clone())?.find(&versions);
+            let found = Candidate::new(view, &subject, content.clone())?.look_up(&versions);
             view.describe(found.ok_or_else(|| Code::SchemaNotFound.with("Schema not found"))?)?
         }
         Read::Check(name, selector, content) => check(view, &readable(name)?, *selector, content)?,

@@ -5,9 +5,8 @@
 
 use crate::ids::Mark;
 use crate::json::{self, Json, Members, as_i32, find, number, object, string, take};
-use crate::subject;
-use md5::{Digest, Md5};
-use schemas::wire::parse_guid;
+use crate::{guid, subject};
+use schemas::wire::{format_guid, parse_guid};
 use std::sync::{Arc, OnceLock};
 
 /// A key and a value. No value is a tombstone.
@@ -15,6 +14,10 @@ pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 
 /// The subject in the key of the NOOP record that holds the [`Mark`].
 const MARK_SUBJECT: &str = "__ringlog_ids";
+/// The member of a value that holds [`Version::fingerprint`]. Other registries ignore it.
+const FINGERPRINT: &str = "ringlogFingerprint";
+/// The only tenant of Confluent's registry outside its cloud.
+const TENANT: &str = "default";
 const AVRO: &str = "AVRO";
 
 /// What a record means.
@@ -39,6 +42,11 @@ pub(crate) enum Entry {
         kind: Kind,
         scope: String,
         value: Option<Members>,
+    },
+    /// Confluent lists and searches only the contexts that have this record.
+    Context {
+        name: String,
+        exists: bool,
     },
     Mark(Mark),
     /// A key type that has no effect here. It stays in the topic.
@@ -79,10 +87,12 @@ pub(crate) struct Version {
     pub(crate) number: i32,
     pub(crate) id: i32,
     pub(crate) content: Arc<Content>,
-    /// [`Content::digest`].
-    pub(crate) digest: [u8; 16],
-    /// The stored GUID, or else the digest.
+    /// The GUID in responses.
     pub(crate) guid: [u8; 16],
+    /// The GUIDs that another registry or release has for it. Empty for most.
+    other_guids: Box<[[u8; 16]]>,
+    /// The [`guid::fingerprint`] of a Protobuf schema that was stored in its own spelling.
+    pub(crate) fingerprint: Option<[u8; 16]>,
     pub(crate) is_deleted: bool,
     /// Every spelling of its key in the topic, the newest last. Compaction compares bytes, so each needs a tombstone.
     pub(crate) keys: Vec<Vec<u8>>,
@@ -118,6 +128,10 @@ impl Entry {
             "CLEAR_SUBJECT" if value()?.is_some() => Entry::ClearSubject { subject },
             "CONFIG" => Entry::Setting { kind: Kind::Config, scope: subject, value: value()? },
             "MODE" => Entry::Setting { kind: Kind::Mode, scope: subject, value: value()? },
+            "CONTEXT" => match find(&key, "context").and_then(Json::as_str) {
+                Some(name) => Entry::Context { name: name.to_owned(), exists: value()?.is_some() },
+                None => Entry::Other,
+            },
             "NOOP" if subject == MARK_SUBJECT => value()?.map_or(Entry::Other, |it| Entry::Mark(Mark::parse(&it))),
             _ => Entry::Other,
         })
@@ -161,21 +175,6 @@ impl Content {
         json::members(fields.into_iter().filter_map(|(name, value)| Some((name, value?))))
     }
 
-    /// The MD5 from which the GUID derives. Equal digests do not prove equal contents.
-    pub(crate) fn digest(&self) -> [u8; 16] {
-        let mut md5 = Md5::new();
-        md5.update(self.text.as_bytes());
-        for reference in &self.references {
-            md5.update(reference.name.as_bytes());
-            md5.update(reference.subject.as_bytes());
-            md5.update(reference.version.to_be_bytes());
-        }
-        for nested in self.metadata.iter().chain(&self.rule_set) {
-            md5.update(nested.to_string().as_bytes());
-        }
-        md5.finalize().into()
-    }
-
     /// A property of its metadata.
     pub(crate) fn property(&self, name: &str) -> Option<&str> {
         self.metadata.as_ref()?.get("properties")?.get(name)?.as_str()
@@ -196,23 +195,30 @@ impl Reference {
 impl Version {
     /// A version that is not in the topic yet.
     pub(crate) fn new(subject: &str, version: i32, id: i32, content: Content) -> Version {
-        let key = [("subject", string(subject)), ("version", number(version)), ("magic", number(1))];
-        let key = object([("keytype", string("SCHEMA"))].into_iter().chain(key));
-        Version::with_key(subject, version, id, content, bytes(&key))
+        let stated = guid::to_state(&content).map(|it| ("guid", string(&format_guid(it))));
+        Version::with_key(subject, version, id, content, version_key(subject, version), json::members(stated))
     }
 
-    fn with_key(subject: &str, number: i32, id: i32, content: Content, key: Vec<u8>) -> Version {
-        let digest = content.digest();
+    /// A version that is not in the topic yet, with the id, the content and the GUID of this one.
+    pub(crate) fn copy_to(&self, subject: &str, number: i32) -> Version {
+        let unknown = self.unknown.iter().filter(|(name, _)| name == "guid").cloned().collect();
+        let keys = vec![version_key(subject, number)];
+        Version { subject: subject.into(), number, is_deleted: false, keys, unknown, ..self.clone() }
+    }
+
+    fn with_key(subject: &str, number: i32, id: i32, content: Content, key: Vec<u8>, unknown: Members) -> Version {
+        let (guid, other_guids) = guid::all(&content, &unknown);
         Version {
             subject: subject.into(),
             number,
             id,
             content: Arc::new(content),
-            digest,
-            guid: digest,
+            guid,
+            other_guids,
+            fingerprint: None,
             is_deleted: false,
             keys: vec![key],
-            unknown: Vec::new(),
+            unknown,
             record_names: OnceLock::new(),
         }
     }
@@ -220,14 +226,17 @@ impl Version {
     fn parse(subject: &str, number: i32, key: &[u8], mut value: Members) -> Result<Version, String> {
         find(&value, "schema").ok_or("`schema` is missing")?;
         let (id, content) = (integer(&value, "id")?, Content::take(&mut value)?);
-        let mut version = Version::with_key(subject, number, id, content, key.to_vec());
-        version.is_deleted = find(&value, "deleted").and_then(Json::as_bool).unwrap_or(false);
-        version.guid = find(&value, "guid").and_then(Json::as_str).and_then(parse_guid).unwrap_or(version.digest);
+        let is_deleted = find(&value, "deleted").and_then(Json::as_bool).unwrap_or(false);
+        let fingerprint = take(&mut value, FINGERPRINT).and_then(|it| parse_guid(it.as_str()?));
 
         value.retain(|(name, _)| !matches!(name.as_str(), "subject" | "version" | "id" | "deleted"));
         value.shrink_to_fit();
-        version.unknown = value;
-        Ok(version)
+        Ok(Version { is_deleted, fingerprint, ..Version::with_key(subject, number, id, content, key.to_vec(), value) })
+    }
+
+    /// Every GUID that a record's header may have for it, each once.
+    pub(crate) fn guids(&self) -> impl Iterator<Item = [u8; 16]> {
+        std::iter::once(self.guid).chain(self.other_guids.iter().copied())
     }
 
     pub(crate) fn context(&self) -> &str {
@@ -241,7 +250,8 @@ impl Version {
 
     pub(crate) fn record(&self) -> Record {
         let deleted = json::members([("deleted", Json::Bool(self.is_deleted))]);
-        let value = [self.head(), self.content.members(), self.unknown.clone(), deleted].concat();
+        let fingerprint = json::members(self.fingerprint.map(|it| (FINGERPRINT, string(&format_guid(it)))));
+        let value = [self.head(), self.content.members(), self.unknown.clone(), fingerprint, deleted].concat();
         (self.keys.last().cloned().unwrap_or_default(), Some(bytes(&Json::Object(value))))
     }
 }
@@ -256,12 +266,23 @@ pub(crate) fn delete_subject(subject: &str, version: i32) -> Record {
     (key("DELETE_SUBJECT", subject), Some(bytes(&value)))
 }
 
+pub(crate) fn context(name: &str) -> Record {
+    let names = [("tenant", string(TENANT)), ("context", string(name))];
+    let key = [("keytype", string("CONTEXT"))].into_iter().chain(names.clone()).chain([("magic", number(0))]);
+    (bytes(&object(key)), Some(bytes(&object(names))))
+}
+
 pub(crate) fn mark(mark: &Mark) -> Record {
     (key("NOOP", MARK_SUBJECT), Some(bytes(&mark.json())))
 }
 
 pub(crate) fn bytes(json: &Json) -> Vec<u8> {
     json.to_string().into_bytes()
+}
+
+fn version_key(subject: &str, version: i32) -> Vec<u8> {
+    let key = [("subject", string(subject)), ("version", number(version)), ("magic", number(1))];
+    bytes(&object([("keytype", string("SCHEMA"))].into_iter().chain(key)))
 }
 
 fn key(keytype: &str, subject: &str) -> Vec<u8> {

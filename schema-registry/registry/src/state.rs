@@ -4,7 +4,7 @@ use crate::ids::Mark;
 use crate::json::{Json, Members, find};
 use crate::record::{Entry, Kind, Version};
 use crate::subject;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
@@ -17,8 +17,11 @@ pub(crate) struct State {
     /// The versions with an id, in all contexts, in the order in which they got it. If another registry has given the id to two
     /// schemas, the first counts, as in Confluent. The other is not dropped, because Karapace can spell one schema in two ways.
     ids: HashMap<i32, Versions>,
-    /// The versions with a GUID or digest.
+    /// The versions by each of their GUIDs.
     guids: HashMap<[u8; 16], Versions>,
+    fingerprints: HashMap<[u8; 16], Versions>,
+    /// The contexts that have a `CONTEXT` record.
+    pub(crate) recorded_contexts: HashSet<String>,
     /// The versions that reference a subject's version.
     referrers: HashMap<(String, i32), Versions>,
     settings: BTreeMap<Kind, HashMap<String, Setting>>,
@@ -64,6 +67,8 @@ impl State {
                 remember(&mut setting.keys, key);
             }
             Entry::Setting { kind, scope, value: None } => _ = self.settings.entry(kind).or_default().remove(&scope),
+            Entry::Context { name, exists: true } => _ = self.recorded_contexts.insert(name),
+            Entry::Context { name, exists: false } => _ = self.recorded_contexts.remove(&name),
             Entry::Mark(mark) => self.mark.merge(mark),
             Entry::Other => {}
         }
@@ -94,6 +99,10 @@ impl State {
 
     pub(crate) fn with_guid(&self, guid: [u8; 16]) -> &[Arc<Version>] {
         self.guids.get(&guid).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    pub(crate) fn with_fingerprint(&self, fingerprint: [u8; 16]) -> &[Arc<Version>] {
+        self.fingerprints.get(&fingerprint).map(Vec::as_slice).unwrap_or_default()
     }
 
     pub(crate) fn referrers(&self, version: &Version) -> &[Arc<Version>] {
@@ -149,8 +158,11 @@ impl State {
         let version = Arc::new(version);
         self.mark.raise(version.context(), version.id);
         self.ids.entry(version.id).or_default().push(version.clone());
-        for guid in guids(&version) {
+        for guid in version.guids() {
             self.guids.entry(guid).or_default().push(version.clone());
+        }
+        if let Some(fingerprint) = version.fingerprint {
+            self.fingerprints.entry(fingerprint).or_default().push(version.clone());
         }
         for target in targets(&version) {
             self.referrers.entry(target).or_default().push(version.clone());
@@ -166,18 +178,17 @@ impl State {
         }
 
         unlist(&mut self.ids, &version.id, &version);
-        for guid in guids(&version) {
+        for guid in version.guids() {
             unlist(&mut self.guids, &guid, &version);
+        }
+        if let Some(fingerprint) = &version.fingerprint {
+            unlist(&mut self.fingerprints, fingerprint, &version);
         }
         for target in targets(&version) {
             unlist(&mut self.referrers, &target, &version);
         }
         Some(version)
     }
-}
-
-fn guids(version: &Version) -> impl Iterator<Item = [u8; 16]> {
-    std::iter::once(version.digest).chain((version.guid != version.digest).then_some(version.guid))
 }
 
 fn targets(version: &Version) -> impl Iterator<Item = (String, i32)> {

@@ -195,7 +195,7 @@ impl Store {
             let record_names = version.record_names.get_or_init(|| {
                 self.parser.stored(state, version).map(|it| it.schema.record_names()).unwrap_or_default().into()
             });
-            for id in [SchemaId::Id(version.id), SchemaId::Guid(version.guid)] {
+            for id in version.guids().map(SchemaId::Guid).chain([SchemaId::Id(version.id)]) {
                 let registration =
                     Registration { subject: version.subject.clone(), record_names: record_names.clone() };
                 table.schemas.entry(id).or_default().push(registration);

@@ -13,11 +13,15 @@ mod avro;
 mod calendar;
 mod decimal;
 mod error;
+mod identity;
 mod json_schema;
 mod protobuf;
 
 pub use error::{DecodeError, EncodeError, Incompatibility, ParseError};
+pub use identity::Storable;
 pub use protobuf::decode_raw as decode_raw_protobuf;
+
+use std::sync::OnceLock;
 
 /// A schema language.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -85,7 +89,7 @@ pub enum Style {
 
 /// A parsed schema with its dependencies.
 #[derive(Debug)]
-pub struct Schema(Parsed);
+pub struct Schema(Parsed, /* The hash of its identity. */ OnceLock<u64>);
 
 #[derive(Debug)]
 enum Parsed {
@@ -117,11 +121,12 @@ impl Schema {
         strictness: Strictness,
     ) -> Result<Schema, ParseError> {
         limits::check_sizes(text, dependencies)?;
-        Ok(Schema(match format {
+        let parsed = match format {
             Format::Avro => Parsed::Avro(avro::Schema::parse(text, dependencies, strictness)?),
             Format::Protobuf => Parsed::Protobuf(protobuf::Schema::parse(text, dependencies, strictness)?),
             Format::Json => Parsed::Json(json_schema::Schema::parse(text, dependencies, strictness)?),
-        }))
+        };
+        Ok(Schema(parsed, OnceLock::new()))
     }
 
     /// Its language.
@@ -133,7 +138,7 @@ impl Schema {
         }
     }
 
-    /// The text that a registry stores, returns and compares. Parsing it gives the same text again.
+    /// The text without differences of layout. Parsing it gives the same text again.
     pub fn canonical(&self) -> String {
         each_format!(self, it => it.canonical())
     }

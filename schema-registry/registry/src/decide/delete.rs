@@ -80,7 +80,8 @@ pub(super) fn context(view: &View<'_>, scope: &str) -> Result<Decision> {
         return Err(Code::ContextNotEmpty.with(message));
     }
 
-    let (records, summary) = (setting_tombstones(view, scope), format!("deleted context {scope:?}"));
+    let (mut records, summary) = (setting_tombstones(view, scope), format!("deleted context {scope:?}"));
+    records.extend(super::contexts::tombstone(view.state, subject::context(scope)));
     Ok(Decision { records, response: Json::Object(Vec::new()), summary })
 }
 

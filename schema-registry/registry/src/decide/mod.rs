@@ -1,5 +1,6 @@
 //! From a state and a request to the records that carry it out. Nothing here does I/O, so a decision can be repeated after a conflict.
 
+mod contexts;
 mod delete;
 mod register;
 pub(crate) mod settings;
@@ -34,6 +35,7 @@ pub(crate) fn decide(view: &View<'_>, write: &Write) -> Result<Decision> {
         Write::Unset(kind, scope) => settings::unset(view, *kind, scope),
     }?;
     if !decision.records.is_empty() {
+        decision.records.extend(contexts::records(view.state, write));
         decision.records.push(record::mark(&view.state.mark));
     }
 

@@ -32,7 +32,7 @@ pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) ->
     let next = state.versions(subject).next_back().map_or(Some(1), |it| it.number.checked_add(1));
     let number = submission.version.or(next).ok_or_else(|| Code::NotPermitted.with("No version number is left."))?;
     let version = match (is_import, submission.id) {
-        (true, Some(id)) => imported(view, &candidate, Version::new(subject, number, id, candidate.content.clone()))?,
+        (true, Some(id)) => imported(view, &candidate, candidate.new_version(number, id))?,
         (true, None) => {
             let message =
                 format!("Subject '{subject}' is in IMPORT mode. Send an `id`, or set READWRITE with PUT /mode.");
@@ -51,14 +51,7 @@ pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) ->
             candidate.validate()?;
             require_compatible(view, subject, &candidate)?;
 
-            // Another registry may have given one id to two schemas. It then stands for the first.
-            let first = |id: i32| state.with_id(id).iter().find(|it| it.context() == context);
-            let mut known = state.with_guid(candidate.content.digest()).iter().filter_map(|it| first(it.id));
-            let id = match known.find(|it| *it.content == candidate.content) {
-                Some(same) => same.id,
-                None => state.mark.next(context)?,
-            };
-            Version::new(subject, number, id, candidate.content)
+            candidate.to_version(number)?
         }
     };
 
@@ -150,7 +143,7 @@ fn imported(view: &View<'_>, candidate: &Candidate<'_>, new: Version) -> Result<
         return Err(Code::NotPermitted.with(message));
     }
     Ok(match same_id {
-        Some(known) => Version::new(&new.subject, number, id, Content::clone(&known.content)),
+        Some(known) => known.copy_to(&new.subject, number),
         None => new,
     })
 }

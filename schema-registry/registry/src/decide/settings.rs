@@ -1,7 +1,6 @@
 //! Configs and modes. A scope is a subject, a context, or empty for the global setting.
 //!
-//! A context exists while it has subjects. No `CONTEXT` record is written. Deleting an empty context removes its config
-//! and mode, and returns 200.
+//! A context exists while it has subjects. Deleting an empty context removes its config and mode, and returns 200.
 
 use super::{Decision, require_writable};
 use crate::error::{Code, Error, Result};
@@ -98,7 +97,7 @@ fn config_changes(view: &View<'_>, scope: &str, fields: &Members) -> Result<Memb
                 }
                 ("alias", value.clone())
             }
-            ("normalize" | "validateFields" | "validateRules", Json::Bool(_))
+            ("normalize" | "validateFields" | "validateNewSchemas" | "validateRules", Json::Bool(_))
             | ("compatibilityGroup", Json::String(_))
             | ("defaultMetadata" | "overrideMetadata" | "defaultRuleSet" | "overrideRuleSet", Json::Object(_)) => {
                 (name.as_str(), value.clone())

@@ -1,6 +1,7 @@
 //! Registries on an in-memory topic that can lose responses, delay appends, compact and lose its tail.
 
 mod api;
+mod identity;
 mod port;
 mod simulation;
 mod topic;

@@ -16,6 +16,7 @@ mod tests;
 use crate::{DecodeError, Dependency, EncodeError, Incompatibility, ParseError, Strictness, Style};
 use model::{TypeId, Types};
 use print::Order;
+use std::collections::HashSet;
 
 /// A schema with the types of its dependencies.
 #[derive(Debug)]
@@ -52,6 +53,11 @@ impl Schema {
 
     pub(crate) fn normalized(&self) -> String {
         self.normalized.clone()
+    }
+
+    /// The normalized form with the referenced types inlined. If that nests too deeply, no client can send it.
+    pub(crate) fn identity(&self) -> String {
+        print::print(&self.types, self.root, &HashSet::new(), Order::Sorted).unwrap_or_else(|_| self.normalized())
     }
 
     pub(crate) fn record_names(&self) -> Vec<String> {

@@ -5,15 +5,19 @@ mod check;
 mod compatibility;
 mod cost;
 mod dialect;
+mod identity;
+mod options;
 mod parse;
 mod payload;
 mod print;
 mod raw;
 mod readable;
+mod spelling;
 #[cfg(test)]
 mod tests;
 
 pub use raw::decode_raw;
+pub(crate) use spelling::is_same_spelling;
 
 use crate::{DecodeError, Dependency, EncodeError, Incompatibility, ParseError, Strictness, Style};
 use base64::prelude::{BASE64_STANDARD, Engine};

@@ -1,15 +1,13 @@
 //! Prints a linked descriptor as `.proto` text. Messages keep their order in every form, because message indexes depend on it.
 
-use super::payload::sorted_entries;
-use crate::limits::TOTAL_BYTES_MAX;
+use super::options::{Options, quote};
 use prost_reflect::{
     DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor,
-    ServiceDescriptor, Syntax, Value,
+    ServiceDescriptor, Syntax,
 };
 use prost_types::FieldDescriptorProto;
 use prost_types::field_descriptor_proto::{Label, Type};
-use std::cell::Cell;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;
 
@@ -17,44 +15,71 @@ const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;
 pub(super) enum Form {
     /// In the order of declaration within each kind.
     Canonical,
-    /// Imports, fields, enum constants and reservations are sorted.
+    /// Imports, fields, enum constants, extensions and reservations are sorted.
     Normalized,
 }
 
+/// The choices that remain once the order is fixed.
+#[derive(Clone, Copy)]
+pub(super) enum Spelling<'a> {
+    /// It parses in any scope, and is what 0.4 stored.
+    Plain,
+    /// Without weak imports, which Java's client drops.
+    Identity,
+    /// Also without the options that Java's client drops from a generated class.
+    Generated,
+    /// The declarations that Confluent's registry prints for a descriptor. Its comparisons ignore only whitespace and comments.
+    Confluent(&'a Explicit),
+}
+
+/// What a submitted descriptor states although it is the default. Linking loses that.
+#[derive(Default)]
+pub(super) struct Explicit {
+    pub(super) has_syntax: bool,
+    /// The full names of the fields that have a `json_name`.
+    pub(super) json_names: HashSet<String>,
+}
+
 pub(super) fn file(file: &FileDescriptor, form: Form) -> String {
+    spelled(file, form, Spelling::Plain)
+}
+
+pub(super) fn spelled(file: &FileDescriptor, form: Form, spelling: Spelling<'_>) -> String {
     let mut printer = Printer {
         text: String::new(),
         depth: 0,
         scope: file.package_name().to_owned(),
         form,
+        spelling,
         syntax: file.syntax(),
         maps: HashSet::new(),
-        room: Room(Cell::new(TOTAL_BYTES_MAX)),
+        options: Options::new(form, spelling),
     };
     printer.file(file);
     printer.text
 }
 
-struct Printer {
+struct Printer<'a> {
     text: String,
     depth: usize,
     /// The full name of the enclosing message or package.
     scope: String,
     form: Form,
+    spelling: Spelling<'a>,
     syntax: Syntax,
     /// The full names of the entries that are printed as `map<key, value>`, instead of as a message.
     maps: HashSet<String>,
-    room: Room,
+    options: Options<'a>,
 }
 
-impl Printer {
+impl Printer<'_> {
     fn line(&mut self, line: &str) {
         self.text.extend([&"  ".repeat(self.depth), line, "\n"]);
     }
 
     /// Separates what follows from what precedes it in the same block.
     fn gap(&mut self) {
-        if !self.text.ends_with("{\n") && !self.text.ends_with("\n\n") {
+        if !self.text.is_empty() && !self.text.ends_with("{\n") && !self.text.ends_with("\n\n") {
             self.text.push('\n');
         }
     }
@@ -83,7 +108,11 @@ impl Printer {
     }
 
     fn file(&mut self, file: &FileDescriptor) {
-        self.line(if self.syntax == Syntax::Proto3 { "syntax = \"proto3\";" } else { "syntax = \"proto2\";" });
+        match (self.syntax, self.spelling) {
+            (Syntax::Proto3, _) => self.line("syntax = \"proto3\";"),
+            (_, Spelling::Confluent(explicit)) if !explicit.has_syntax || self.form == Form::Normalized => {}
+            _ => self.line("syntax = \"proto2\";"),
+        }
         if !file.package_name().is_empty() {
             self.line(&format!("package {};", file.package_name()));
         }
@@ -93,6 +122,8 @@ impl Printer {
             let modifier = if proto.public_dependency.contains(&index) { "public " } else { weak };
             format!("import {modifier}{};", quote(path))
         });
+        let keeps_weak = matches!(self.spelling, Spelling::Plain | Spelling::Confluent(_));
+        let imports = imports.filter(|it| keeps_weak || !it.starts_with("import weak"));
         self.paragraph(&self.ordered(imports, String::clone));
         self.options(&file.options());
         self.declarations(file.messages().collect(), file.enums().collect(), file.extensions().collect());
@@ -113,15 +144,28 @@ impl Printer {
             self.block(&format!("message {}", message.name()), |it| it.message(message));
         }
         enums.iter().for_each(|it| self.enumeration(it));
-        for run in extensions.chunk_by(|a, b| a.containing_message() == b.containing_message()) {
+        for run in self.arranged(extensions).chunk_by(|a, b| a.containing_message() == b.containing_message()) {
             self.block(&format!("extend .{}", run[0].containing_message().full_name()), |printer| {
                 run.iter().for_each(|it| printer.field(it.field_descriptor_proto(), &it.kind(), &it.options()));
             });
         }
     }
 
+    /// Confluent has one block for each extended message, in the order of their first extensions.
+    fn arranged(&self, extensions: Vec<ExtensionDescriptor>) -> Vec<ExtensionDescriptor> {
+        let extended = |it: &ExtensionDescriptor| it.containing_message().full_name().to_owned();
+        if !matches!(self.spelling, Spelling::Confluent(_)) {
+            return self.ordered(extensions.into_iter(), |it| (extended(it), it.number()));
+        }
+        let first: HashMap<String, usize> =
+            extensions.iter().enumerate().rev().map(|(at, it)| (extended(it), at)).collect();
+        let mut extensions = self.ordered(extensions.into_iter(), ExtensionDescriptor::number);
+        extensions.sort_by_cached_key(|it| first[&extended(it)]);
+        extensions
+    }
+
     fn options(&mut self, of: &DynamicMessage) {
-        self.paragraph(&options(of, &self.room).iter().map(|it| format!("option {it};")).collect::<Vec<_>>());
+        self.paragraph(&self.options.print(of).iter().map(|it| format!("option {it};")).collect::<Vec<_>>());
     }
 
     fn reserved<'a>(
@@ -142,7 +186,9 @@ impl Printer {
         let ranges = proto.reserved_range.iter().map(|it| (it.start().into(), i64::from(it.end()) - 1));
         self.reserved(ranges, FIELD_NUMBER_MAX, message.reserved_names());
 
-        self.maps.extend(implicit_entries(message, self.form));
+        if self.form == Form::Normalized || !matches!(self.spelling, Spelling::Confluent(_)) {
+            self.maps.extend(implicit_entries(message, self.form));
+        }
         // A descriptor's fields are in the order of declaration, and `fields` has them by number.
         let declared = proto.field.iter().filter_map(|it| message.get_field_by_name(it.name()));
         let fields = self.ordered(declared, FieldDescriptor::number);
@@ -155,7 +201,9 @@ impl Printer {
                 None => self.field(field.field_descriptor_proto(), &field.kind(), &field.options()),
                 Some(oneof) if printed.insert(oneof.name().to_owned()) => {
                     self.block(&format!("oneof {}", oneof.name()), |printer| {
-                        printer.options(&oneof.options());
+                        if !matches!(printer.spelling, Spelling::Generated) {
+                            printer.options(&oneof.options());
+                        }
                         for it in printer.ordered(oneof.fields(), FieldDescriptor::number) {
                             printer.field(it.field_descriptor_proto(), &it.kind(), &it.options());
                         }
@@ -165,8 +213,8 @@ impl Printer {
             }
         }
 
-        let ranges =
-            proto.extension_range.iter().map(|it| range(it.start().into(), i64::from(it.end()) - 1, FIELD_NUMBER_MAX));
+        let ranges = self.ordered(proto.extension_range.iter(), |it| it.start());
+        let ranges = ranges.iter().map(|it| range(it.start().into(), i64::from(it.end()) - 1, FIELD_NUMBER_MAX));
         self.paragraph(&ranges.map(|it| format!("extensions {it};")).collect::<Vec<_>>());
         let groups = message_names(fields.iter().filter(|it| it.is_group()).map(FieldDescriptor::kind));
         let nested = message
@@ -186,10 +234,13 @@ impl Printer {
                 _ => format!("default = {default}"),
             });
         }
-        if let Some(name) = field.json_name.as_ref().filter(|&it| *it != default_json_name(field.name())) {
+        let is_explicit = matches!(self.spelling, Spelling::Confluent(explicit)
+            if explicit.json_names.contains(&qualified(&self.scope, field.name())));
+        if let Some(name) = field.json_name.as_ref().filter(|&it| is_explicit || *it != default_json_name(field.name()))
+        {
             settings.push(format!("json_name = {}", quote(name)));
         }
-        settings.extend(options(field_options, &self.room));
+        settings.extend(self.options.print(field_options));
         let tail = format!("= {}{}", field.number(), bracketed(&settings));
         let label = match field.label() {
             Label::Repeated => "repeated ",
@@ -223,7 +274,7 @@ impl Printer {
             let constants = printer.ordered(declared, |(index, it)| (*index > 0, it.number()));
             let constants = constants.iter().filter_map(|(_, it)| enumeration.get_value_by_name(it.name()));
             let lines = constants.map(|it| {
-                format!("{} = {}{};", it.name(), it.number(), bracketed(&options(&it.options(), &printer.room)))
+                format!("{} = {}{};", it.name(), it.number(), bracketed(&printer.options.print(&it.options())))
             });
             printer.paragraph(&lines.collect::<Vec<_>>());
         });
@@ -243,7 +294,7 @@ impl Printer {
                     method.name(),
                     side(method.is_server_streaming(), method.output())
                 );
-                if options(&method.options(), &printer.room).is_empty() {
+                if printer.options.print(&method.options()).is_empty() {
                     printer.line(&format!("{head};"));
                 } else {
                     printer.block(&head, |it| it.options(&method.options()));
@@ -296,6 +347,10 @@ pub(super) fn type_name(kind: &Kind) -> String {
     }
 }
 
+pub(super) fn qualified(scope: &str, name: &str) -> String {
+    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
+}
+
 fn default_json_name(name: &str) -> String {
     let previous = std::iter::once(' ').chain(name.chars());
     let letters = name.chars().zip(previous).filter(|(it, _)| *it != '_');
@@ -312,72 +367,4 @@ fn range(first: i64, last: i64, max: i64) -> String {
 
 fn bracketed(settings: &[String]) -> String {
     if settings.is_empty() { String::new() } else { format!(" [{}]", settings.join(", ")) }
-}
-
-/// The bytes that names in options can still take. A list repeats a long name for each short element. Names are left out only from a
-/// text that is already far too large to be accepted.
-struct Room(Cell<usize>);
-
-impl Room {
-    fn take<'a>(&self, name: &'a str) -> &'a str {
-        self.0.set(self.0.get().saturating_sub(name.len()));
-        if self.0.get() > 0 { name } else { "_" }
-    }
-}
-
-fn options(options: &DynamicMessage, room: &Room) -> Vec<String> {
-    members(options, " = ", ('(', ')'), room)
-}
-
-/// Each value that is set, with its name. An option and a member of its value differ only in punctuation.
-fn members(message: &DynamicMessage, separator: &str, (open, close): (char, char), room: &Room) -> Vec<String> {
-    let root = if open == '(' { "." } else { "" };
-    // The text format calls a group by its type's name.
-    let spelled = |field: &FieldDescriptor| match field.kind() {
-        Kind::Message(group) if field.is_group() => group.name().to_owned(),
-        _ => field.name().to_owned(),
-    };
-    let fields = message.fields().map(|(it, value)| (spelled(&it), it.kind(), value));
-    let extensions =
-        message.extensions().map(|(it, value)| (format!("{open}{root}{}{close}", it.full_name()), it.kind(), value));
-    let mut lines = Vec::new();
-    for (name, kind, value) in fields.chain(extensions) {
-        lines.extend(constants(value, &kind, room).iter().map(|it| format!("{}{separator}{it}", room.take(&name))));
-    }
-    lines
-}
-
-/// The value as a constant, or as one for each element of a list or map.
-fn constants(value: &Value, kind: &Kind, room: &Room) -> Vec<String> {
-    vec![match value {
-        Value::List(items) => return items.iter().flat_map(|it| constants(it, kind, room)).collect(),
-        Value::Map(entries) => {
-            let kind = kind.as_message().map_or(Kind::Bytes, |it| it.map_entry_value_field().kind());
-            let one = |it: &Value| constants(it, &kind, room).concat();
-            let entries = sorted_entries(entries).into_iter();
-            return entries
-                .map(|(key, value)| format!("{{ key: {}, value: {} }}", one(&key.clone().into()), one(value)))
-                .collect();
-        }
-        Value::Message(it) => format!("{{ {} }}", members(it, ": ", ('[', ']'), room).join(", ")),
-        Value::EnumNumber(number) => kind
-            .as_enum()
-            .and_then(|it| it.get_value(*number))
-            .map_or_else(|| number.to_string(), |it| room.take(it.name()).to_owned()),
-        Value::String(it) => quote(it),
-        Value::Bytes(it) => format!("\"{}\"", it.escape_ascii()),
-        Value::Bool(it) => it.to_string(),
-        Value::I32(it) => it.to_string(),
-        Value::I64(it) => it.to_string(),
-        Value::U32(it) => it.to_string(),
-        Value::U64(it) => it.to_string(),
-        Value::F32(it) => format!("{it:?}").to_lowercase(),
-        Value::F64(it) => format!("{it:?}").to_lowercase(),
-    }]
-}
-
-fn quote(text: &str) -> String {
-    let escape =
-        |it: char| if it.is_ascii() && it != '\'' { (it as u8).escape_ascii().to_string() } else { it.to_string() };
-    format!("\"{}\"", text.chars().map(escape).collect::<String>())
 }

@@ -1,0 +1,239 @@
+//! Generated Protobuf files, as the imitations in `printers` spell them.
+
+use super::printers::{Client, print};
+use super::*;
+
+/// The file that declares the custom options.
+const OPTIONS: &str = r#"syntax = "proto3"; package acme; import "google/protobuf/descriptor.proto";
+    message Range { int32 min = 1; int32 max = 2; }
+    extend google.protobuf.FieldOptions { string unit = 50001; Range range = 50002; }
+    extend google.protobuf.OneofOptions { bool required = 50001; }"#;
+/// With their numbers in a descriptor.
+const SCALARS: &[(&str, u64)] = &[("double", 1), ("int64", 3), ("bool", 8), ("string", 9), ("bytes", 12)];
+const CLIENTS: [Client; 6] =
+    [Client::Source, Client::JavaText, Client::JavaClass, Client::Go, Client::Python, Client::JavaScript];
+
+/// A file in the package `shop`. It also declares the enum `State`.
+#[derive(Clone)]
+pub(super) struct File {
+    pub(super) is_proto3: bool,
+    pub(super) has_options: bool,
+    pub(super) messages: Vec<Message>,
+}
+
+#[derive(Clone)]
+pub(super) struct Message {
+    pub(super) name: String,
+    pub(super) items: Vec<Item>,
+}
+
+#[derive(Clone)]
+pub(super) enum Item {
+    Field(Field),
+    Oneof { name: String, is_required: bool, fields: Vec<Field> },
+    Message(Message),
+    Reserved(u64),
+}
+
+#[derive(Clone)]
+pub(super) struct Field {
+    pub(super) name: String,
+    pub(super) number: u64,
+    pub(super) label: Label,
+    /// The keyword or the name within the package, and the type's number in a descriptor.
+    pub(super) kind: (&'static str, u64),
+    pub(super) is_deprecated: bool,
+    pub(super) tag: Option<&'static str>,
+    pub(super) unit: Option<&'static str>,
+    pub(super) range: Option<(u64, u64)>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Label {
+    Single,
+    Repeated,
+    Map,
+}
+
+#[test]
+fn every_reprint_is_found_and_no_other_schema() {
+    let (mut shifted, mut unshifted) = (0, 0);
+    for seed in 0..24 {
+        let (node, mut random) = (node(), Random(seed));
+        let file = file(&mut random);
+        let id = id_of(&node, "POST /subjects/s/versions", &body(&file, Client::Source));
+
+        let is_shifted = file.messages.iter().any(counts_an_entry);
+        *(if is_shifted { &mut shifted } else { &mut unshifted }) += 1;
+        for client in CLIENTS {
+            // Java's index of such a message names another one in the source.
+            let expected = id.filter(|_| !is_shifted || client != Client::JavaClass);
+            let body = body(&file, client);
+            assert_eq!(id_of(&node, "POST /subjects/s", &body), expected, "seed {seed}, {client:?}: {body}");
+            assert_eq!(id_of(&node, "POST /subjects/s?normalize=true", &body), id, "seed {seed}, {client:?}");
+            if client != Client::JavaClass {
+                assert_eq!(id_of(&node, "POST /subjects/s/versions", &body), id, "seed {seed}, {client:?}");
+            }
+        }
+
+        for change in 0..CHANGES {
+            let (other, client) = (changed(&file, change), CLIENTS[random.below(CLIENTS.len())]);
+            let line = if random.one_in(2) { "POST /subjects/s" } else { "POST /subjects/s?normalize=true" };
+            assert_eq!(id_of(&node, line, &body(&other, client)), None, "seed {seed}, change {change}, {client:?}");
+        }
+    }
+    assert!(shifted > 2 && unshifted > 2, "{shifted} {unshifted}");
+}
+
+#[test]
+fn the_stored_text_has_the_declarations_that_confluent_compares() {
+    let words = |text: &Value| {
+        let text = text.as_str().unwrap();
+        Vec::from_iter(text.split([' ', '\n', ',']).filter(|it| !it.is_empty()).map(str::to_owned)).concat()
+    };
+    for seed in 100..116 {
+        let mut file = file(&mut Random(seed));
+        file.messages.iter_mut().for_each(drop_oneof_options);
+        let java = body(&file, Client::JavaClass);
+
+        // Confluent prints a descriptor as its client prints a generated class.
+        let registered = send(&node(), "POST /subjects/s/versions", &body(&file, Client::Python)).unwrap();
+        assert_eq!(words(&registered["schema"]), words(&java["schema"]), "seed {seed}");
+
+        // Java's text stays, even if another subject has the source. Other clients share the source's id.
+        let node = node();
+        let source = id_of(&node, "POST /subjects/source/versions", &body(&file, Client::Source));
+        let registered = send(&node, "POST /subjects/java/versions", &java).unwrap();
+        assert_eq!(registered["schema"], java["schema"], "seed {seed}");
+        assert_eq!(id_of(&node, "POST /subjects/again/versions", &java), registered["id"].as_i64(), "seed {seed}");
+        assert_eq!(id_of(&node, "POST /subjects/copy/versions", &body(&file, Client::JavaText)), source, "seed {seed}");
+    }
+}
+
+#[test]
+fn what_java_drops_does_not_hide_a_schema_but_can_be_removed() {
+    let written = "import weak 'google/protobuf/empty.proto'; message M { optional .M m = 1 [lazy = true]; }";
+    let (from_text, from_class) =
+        ("message M { optional .M m = 1 [lazy = true]; }", "message M { optional .M m = 1; }");
+    check(
+        &Cluster::default().node(),
+        &[
+            ("POST /subjects/s/versions", proto(written), id(1)),
+            ("POST /subjects/s", proto(from_text), id(1)),
+            ("POST /subjects/s", proto(from_class), id(1)),
+            ("POST /subjects/s/versions", proto(from_class), id(2)),
+            ("POST /subjects/s", proto(from_text), id(1)),
+        ],
+    );
+}
+
+#[test]
+fn a_normalized_schema_has_confluents_form_unless_that_changes_its_meaning() {
+    let node = node();
+    let stored = |subject: &str, text: &str| {
+        let line = format!("POST /subjects/{subject}/versions?normalize=true");
+        send(&node, &line, &with_options(text)).unwrap()["schema"].as_str().unwrap().to_owned()
+    };
+    let field = "optional bool b = 1 [deprecated = true, (.acme.range).min = 1, (.acme.range).max = 2];";
+    let text = stored("s", &format!("syntax = 'proto2'; import 'acme.proto'; message M {{ {field} }}"));
+    assert!(text.starts_with("import") && text.contains("[(acme.range) = { max: 2, min: 1 }, deprecated"), "{text}");
+
+    let shadow = "extend google.protobuf.FieldOptions { optional .acme.Range range = 50003; }";
+    let imports = "import 'acme.proto'; import 'google/protobuf/descriptor.proto';";
+    let text = stored("t", &format!("package shop.acme; {imports} {shadow} message M {{ {field} }}"));
+    assert!(text.contains("(.acme.range)"), "{text}");
+}
+
+fn node() -> Registry {
+    let node = Cluster::default().node();
+    check(&node, &[("POST /subjects/acme/versions", proto(OPTIONS), id(1))]);
+    node
+}
+
+fn body(file: &File, client: Client) -> Value {
+    with_options(&print(file, client))
+}
+
+fn with_options(text: &str) -> Value {
+    with(proto(text), "references", json!([{ "name": "acme.proto", "subject": "acme", "version": 1 }]))
+}
+
+/// The first message starts with a field of the type `Second`.
+fn file(random: &mut Random) -> File {
+    let mut messages = vec![message(random, "First", 1), message(random, "Second", 1)];
+    let first = Field { label: Label::Single, kind: ("Second", 11), ..field(random, 99) };
+    messages[0].items.insert(0, Item::Field(first));
+    File { is_proto3: random.one_in(2), has_options: random.one_in(2), messages }
+}
+
+fn message(random: &mut Random, name: &str, depth: usize) -> Message {
+    let mut numbers = Vec::from_iter(1..30);
+    let mut number = |random: &mut Random| numbers.swap_remove(random.below(numbers.len()));
+    let mut items = Vec::new();
+    for index in 0..random.below(7) {
+        let first = number(random);
+        items.push(match random.below(8) {
+            0 | 1 if depth > 0 => Item::Message(message(random, &format!("Nested{index}"), depth - 1)),
+            2 | 3 => {
+                let fields = [first, number(random)].map(|it| Field { label: Label::Single, ..field(random, it) });
+                Item::Oneof { name: format!("choice{index}"), is_required: random.one_in(3), fields: fields.into() }
+            }
+            4 => Item::Reserved(first),
+            _ => Item::Field(field(random, first)),
+        });
+    }
+    Message { name: name.to_owned(), items }
+}
+
+fn field(random: &mut Random, number: u64) -> Field {
+    let named = [("First", 11), ("State", 14)];
+    Field {
+        name: format!("my_f{number}"),
+        number,
+        label: [Label::Single, Label::Repeated, Label::Map, Label::Map][random.below(4)],
+        kind: if random.one_in(3) { named[random.below(2)] } else { SCALARS[random.below(SCALARS.len())] },
+        is_deprecated: random.one_in(4),
+        tag: random.one_in(4).then_some("PII"),
+        unit: random.one_in(4).then_some("m//s"),
+        range: random.one_in(4).then_some((1, 9)),
+    }
+}
+
+const CHANGES: usize = 9;
+
+/// The file with one real difference.
+fn changed(file: &File, change: usize) -> File {
+    let mut file = file.clone();
+    let Item::Field(field) = &mut file.messages[0].items[0] else { unreachable!() };
+    match change {
+        0 => field.number += 1,
+        1 => field.name += "x",
+        2 => field.kind = ("First", 11),
+        3 => field.label = Label::Repeated,
+        4 => field.range = Some((1, 8)),
+        5 => field.tag = field.tag.xor(Some("PII")),
+        6 => {
+            let fields = vec![field.clone()];
+            file.messages[0].items[0] = Item::Oneof { name: "only".to_owned(), is_required: false, fields };
+        }
+        7 => file.messages.reverse(),
+        _ => file.is_proto3 ^= true,
+    }
+    file
+}
+
+/// Whether a map precedes a nested message.
+fn counts_an_entry(message: &Message) -> bool {
+    let is_map = |it: &Item| matches!(it, Item::Field(it) if it.label == Label::Map);
+    message.items.iter().skip_while(|it| !is_map(it)).any(|it| matches!(it, Item::Message(_)))
+}
+
+fn drop_oneof_options(message: &mut Message) {
+    for item in &mut message.items {
+        match item {
+            Item::Oneof { is_required, .. } => *is_required = false,
+            Item::Message(nested) => drop_oneof_options(nested),
+            Item::Field(_) | Item::Reserved(_) => {}
+        }
+    }
+}

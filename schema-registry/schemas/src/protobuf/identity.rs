@@ -1,0 +1,85 @@
+//! Protobuf's side of `crate::identity`.
+
+use super::print::{self, Explicit, Form, Spelling};
+use super::{Schema, messages, spelling};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use prost::Message;
+use prost_reflect::Kind;
+use prost_types::{FieldDescriptorProto, FileDescriptorProto};
+use std::collections::HashSet;
+
+impl Schema {
+    pub(crate) fn identity(&self) -> String {
+        print::spelled(&self.0, Form::Normalized, Spelling::Identity)
+    }
+
+    /// The identity of what Java prints for a class that was compiled from it.
+    pub(crate) fn generated_identity(&self) -> String {
+        print::spelled(&self.0, Form::Normalized, Spelling::Generated)
+    }
+
+    pub(crate) fn shifted_messages(&self) -> Vec<(String, usize)> {
+        let mut shifted = Vec::new();
+        for parent in messages(&self.0) {
+            let mut entries = 0;
+            for child in parent.child_messages() {
+                if child.is_map_entry() {
+                    entries += 1;
+                } else if entries > 0 {
+                    shifted.push((child.full_name().to_owned(), entries));
+                }
+            }
+        }
+        shifted
+    }
+
+    /// Whether its text may have been printed from a descriptor: it has no `map<key, value>`, and fully qualifies the types of fields.
+    pub(crate) fn is_generated(&self, submitted: &str) -> bool {
+        if descriptor(submitted).is_some() {
+            return false;
+        }
+        let words: HashSet<&str> = spelling::words(submitted).collect();
+        let is_spelled_out = |kind: Kind| {
+            !matches!(kind, Kind::Message(_) | Kind::Enum(_)) || words.contains(print::type_name(&kind).as_str())
+        };
+        // The type of a map is its entry, so this covers maps.
+        messages(&self.0).iter().all(|it| it.fields().all(|field| is_spelled_out(field.kind())))
+    }
+
+    /// Text stays as it is, without its comments. A descriptor becomes the text that Confluent would store.
+    pub(crate) fn storable(&self, submitted: &str) -> String {
+        match descriptor(submitted) {
+            Some(file) => print::spelled(&self.0, Form::Canonical, Spelling::Confluent(&explicit(&file))),
+            None => spelling::without_comments(submitted),
+        }
+    }
+
+    pub(crate) fn storable_normalized(&self, submitted: &str) -> String {
+        let explicit = descriptor(submitted).as_ref().map(explicit).unwrap_or_default();
+        print::spelled(&self.0, Form::Normalized, Spelling::Confluent(&explicit))
+    }
+}
+
+fn descriptor(submitted: &str) -> Option<FileDescriptorProto> {
+    let bytes = BASE64_STANDARD.decode(submitted.trim()).ok().filter(|it| !it.is_empty())?;
+    // The parser has accepted it without decoding its positions and comments, so only those can be malformed.
+    Some(FileDescriptorProto::decode(&bytes[..]).unwrap_or_default())
+}
+
+fn explicit(file: &FileDescriptorProto) -> Explicit {
+    let mut json_names = HashSet::new();
+    let mut add = |scope: &str, fields: &[FieldDescriptorProto]| {
+        json_names
+            .extend(fields.iter().filter(|it| it.json_name.is_some()).map(|it| print::qualified(scope, it.name())));
+    };
+    add(file.package(), &file.extension);
+
+    let mut pending =
+        Vec::from_iter(file.message_type.iter().map(|it| (print::qualified(file.package(), it.name()), it)));
+    while let Some((name, message)) = pending.pop() {
+        add(&name, &message.field);
+        add(&name, &message.extension);
+        pending.extend(message.nested_type.iter().map(|it| (print::qualified(&name, it.name()), it)));
+    }
+    Explicit { has_syntax: !file.syntax().is_empty(), json_names }
+}

@@ -196,7 +196,8 @@ impl<'a> Candidate<'a> {
                 && (&own.metadata, &own.rule_set) == (&other.metadata, &other.rule_set)
                 && (own.text == other.text || is_same_schema())
         };
-        Ok(match by_text.chain(by_meaning).filter_map(|it| first(it.id)).find(is_same) {
+        let known = by_text.chain(by_meaning).filter_map(|it| first(it.id)).find(is_same);
+        Ok(match known {
             Some(known) => known.copy_to(self.subject, number),
             None => {
                 new.id = state.mark.next(context)?;

@@ -9,6 +9,7 @@
 
 use crate::error::{Error, Result};
 use crate::json::Json;
+use crate::limits::BATCH_BYTES_MAX;
 use crate::parser::Parsed;
 use crate::record::{Content, Kind, Version};
 use crate::view::{Action, View};
@@ -219,6 +220,10 @@ impl<'a> Candidate<'a> {
             schema.storable(&self.submitted)
         };
         let mut content = Content { text: storable.text.clone(), ..self.content.clone() };
+        if self.is_normalized {
+            // Confluent sorts them too, and compares them in order.
+            content.references.sort();
+        }
         if schema.format() != Format::Protobuf {
             return (Version::new(self.subject, number, id, content), storable);
         }
@@ -232,6 +237,10 @@ impl<'a> Candidate<'a> {
         let fingerprint = guid::fingerprint(&content, &schema.identity());
         let mut version = Version::new(self.subject, number, id, content);
         version.fingerprint = Some(fingerprint);
+        // Both texts must fit in one batch, with their escapes.
+        if let Some(text) = storable.lossy_text.as_ref().filter(|_| version.content.text.len() < BATCH_BYTES_MAX / 4) {
+            version = version.with_lossy_text(text);
+        }
         (version, storable)
     }
 

@@ -6,6 +6,7 @@
 use crate::ids::Mark;
 use crate::json::{self, Json, Members, as_i32, find, number, object, string, take};
 use crate::{guid, subject};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use schemas::wire::{format_guid, parse_guid};
 use std::sync::{Arc, OnceLock};
 
@@ -16,6 +17,8 @@ pub(crate) type Record = (Vec<u8>, Option<Vec<u8>>);
 const MARK_SUBJECT: &str = "__ringlog_ids";
 /// The member of a value that holds [`Version::fingerprint`]. Other registries ignore it.
 const FINGERPRINT: &str = "ringlogFingerprint";
+/// The member that holds the text, if `schema` has [`Version::lossy_text`].
+const FULL_TEXT: &str = "ringlogSchema";
 /// The only tenant of Confluent's registry outside its cloud.
 const TENANT: &str = "default";
 const AVRO: &str = "AVRO";
@@ -90,9 +93,11 @@ pub(crate) struct Version {
     /// The GUID in responses.
     pub(crate) guid: [u8; 16],
     /// The GUIDs that another registry or release has for it. Empty for most.
-    other_guids: Box<[[u8; 16]]>,
+    pub(crate) other_guids: Box<[[u8; 16]]>,
     /// The [`guid::fingerprint`] of a Protobuf schema that was stored in its own spelling.
     pub(crate) fingerprint: Option<[u8; 16]>,
+    /// What other registries read instead of its text. See `schemas::Storable`.
+    pub(crate) lossy_text: Option<Arc<str>>,
     pub(crate) is_deleted: bool,
     /// Every spelling of its key in the topic, the newest last. Compaction compares bytes, so each needs a tombstone.
     pub(crate) keys: Vec<Vec<u8>>,
@@ -201,9 +206,16 @@ impl Version {
 
     /// A version that is not in the topic yet, with the id, the content and the GUID of this one.
     pub(crate) fn copy_to(&self, subject: &str, number: i32) -> Version {
-        let unknown = self.unknown.iter().filter(|(name, _)| name == "guid").cloned().collect();
+        let unknown = self.unknown.iter().filter(|(name, _)| name == "guid" || name == "md5").cloned().collect();
         let keys = vec![version_key(subject, number)];
         Version { subject: subject.into(), number, is_deleted: false, keys, unknown, ..self.clone() }
+    }
+
+    /// The record then states the GUID, as `guid` for 0.4 and as `md5` for Confluent, which would derive it from the other text.
+    pub(crate) fn with_lossy_text(mut self, text: &str) -> Version {
+        json::set(&mut self.unknown, "guid", string(&format_guid(self.guid)));
+        json::set(&mut self.unknown, "md5", string(&BASE64_STANDARD.encode(self.guid)));
+        Version { lossy_text: Some(text.into()), ..self }
     }
 
     fn with_key(subject: &str, number: i32, id: i32, content: Content, key: Vec<u8>, unknown: Members) -> Version {
@@ -216,6 +228,7 @@ impl Version {
             guid,
             other_guids,
             fingerprint: None,
+            lossy_text: None,
             is_deleted: false,
             keys: vec![key],
             unknown,
@@ -225,13 +238,22 @@ impl Version {
 
     fn parse(subject: &str, number: i32, key: &[u8], mut value: Members) -> Result<Version, String> {
         find(&value, "schema").ok_or("`schema` is missing")?;
-        let (id, content) = (integer(&value, "id")?, Content::take(&mut value)?);
+        let (id, mut content) = (integer(&value, "id")?, Content::take(&mut value)?);
+        let lossy_text = match take(&mut value, FULL_TEXT) {
+            Some(Json::String(text)) => Some(std::mem::replace(&mut content.text, text).into()),
+            _ => None,
+        };
         let is_deleted = find(&value, "deleted").and_then(Json::as_bool).unwrap_or(false);
         let fingerprint = take(&mut value, FINGERPRINT).and_then(|it| parse_guid(it.as_str()?));
 
         value.retain(|(name, _)| !matches!(name.as_str(), "subject" | "version" | "id" | "deleted"));
         value.shrink_to_fit();
-        Ok(Version { is_deleted, fingerprint, ..Version::with_key(subject, number, id, content, key.to_vec(), value) })
+        Ok(Version {
+            is_deleted,
+            fingerprint,
+            lossy_text,
+            ..Version::with_key(subject, number, id, content, key.to_vec(), value)
+        })
     }
 
     /// Every GUID that a record's header may have for it, each once.
@@ -251,7 +273,12 @@ impl Version {
     pub(crate) fn record(&self) -> Record {
         let deleted = json::members([("deleted", Json::Bool(self.is_deleted))]);
         let fingerprint = json::members(self.fingerprint.map(|it| (FINGERPRINT, string(&format_guid(it)))));
-        let value = [self.head(), self.content.members(), self.unknown.clone(), fingerprint, deleted].concat();
+        let mut content = self.content.members();
+        if let Some(lossy_text) = &self.lossy_text {
+            json::set(&mut content, "schema", string(lossy_text));
+            json::set(&mut content, FULL_TEXT, string(&self.content.text));
+        }
+        let value = [self.head(), content, self.unknown.clone(), fingerprint, deleted].concat();
         (self.keys.last().cloned().unwrap_or_default(), Some(bytes(&Json::Object(value))))
     }
 }

@@ -8,11 +8,17 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 pub struct Storable {
     /// The caller must check that it parses to an equivalent schema, and store the canonical form otherwise.
     pub text: String,
+    /// The text by which Confluent finds a descriptor whose custom options it would have dropped.
+    pub lossy_text: Option<String>,
     /// Whether a serializer repeats this spelling in every lookup, unlike a source file, which a pipeline registers.
-    is_repeated: bool,
+    pub(crate) is_repeated: bool,
 }
 
 impl Storable {
+    pub(crate) fn plain(text: String) -> Storable {
+        Storable { text, lossy_text: None, is_repeated: false }
+    }
+
     /// Whether the schema can take the id of an equivalent one with this text. An id has one text under all subjects.
     pub fn can_share(&self, stored: &str) -> bool {
         !self.is_repeated || protobuf::is_same_spelling(&self.text, stored)
@@ -57,16 +63,16 @@ impl Schema {
     /// What to store for `submitted`, its own text.
     pub fn storable(&self, submitted: &str) -> Storable {
         match self.protobuf() {
-            Some(it) => Storable { text: it.storable(submitted), is_repeated: it.is_generated(submitted) },
-            None => Storable { text: self.canonical(), is_repeated: false },
+            Some(it) => it.storable(submitted),
+            None => Storable::plain(self.canonical()),
         }
     }
 
     /// Like [`Schema::storable`], under `normalize=true`.
     pub fn storable_normalized(&self, submitted: &str) -> Storable {
         match self.protobuf() {
-            Some(it) => Storable { text: it.storable_normalized(submitted), is_repeated: true },
-            None => Storable { text: self.normalized(), is_repeated: false },
+            Some(it) => it.storable_normalized(submitted),
+            None => Storable::plain(self.normalized()),
         }
     }
 

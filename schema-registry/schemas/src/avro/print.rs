@@ -11,6 +11,7 @@ use std::collections::HashSet;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
     Written,
+    /// As in Confluent's normalized form, a type also loses an empty `doc`, and an error becomes a record.
     Sorted,
 }
 
@@ -37,13 +38,15 @@ impl Printer<'_> {
     fn schema(&mut self, id: TypeId, namespace: &str, depth: usize) -> Result<Json, ParseError> {
         check_depth(depth)?;
         let this = &self.types[id];
-        let is_error = matches!(&this.kind, Kind::Record(record) if record.is_error);
+        let is_error = matches!(&this.kind, Kind::Record(record) if record.is_error) && self.order == Order::Written;
         let mut members = vec![member("type", string(if is_error { "error" } else { this.kind.keyword() }))];
         if let Some(named) = this.named() {
             if !self.known.insert(id) {
                 return Ok(string(relative(&named.name, namespace)));
             }
             members.extend(heading(named, namespace));
+            let doc = named.doc.as_deref().filter(|doc| !doc.is_empty() || self.order == Order::Written);
+            members.extend(doc.map(|doc| member("doc", string(doc))));
         }
 
         match &this.kind {
@@ -117,7 +120,6 @@ fn heading(named: &Named, enclosing: &str) -> Properties {
     if named.name.namespace() != enclosing {
         members.push(member("namespace", string(named.name.namespace())));
     }
-    members.extend(named.doc.as_deref().map(|doc| member("doc", string(doc))));
     members
 }
 

@@ -38,6 +38,7 @@ fn the_printed_form_is_javas() {
     let start = "{'type':'error','name':'R','namespace':'n','fields':[{'name':'d','type':'double','default':'NaN','order':'ignore'},\
                  {'name':'r','type':['null','R']}]";
     assert_eq!(schema.canonical(), json(&format!("{start},'z':1.0E7,'a':'\\u001F//','aliases':['Y','m.X']}}")));
+    let start = start.replace("'error'", "'record'");
     assert_eq!(schema.normalized(), json(&format!("{start},'a':'\\u001F//','z':1.0E7,'aliases':['Y','m.X']}}")));
     assert_eq!(schema.record_names(), ["n.R"]);
 }

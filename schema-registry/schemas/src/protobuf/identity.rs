@@ -2,6 +2,7 @@
 
 use super::print::{self, Explicit, Form, Spelling};
 use super::{Schema, messages, spelling};
+use crate::Storable;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message;
 use prost_reflect::Kind;
@@ -46,17 +47,32 @@ impl Schema {
         messages(&self.0).iter().all(|it| it.fields().all(|field| is_spelled_out(field.kind())))
     }
 
-    /// Text stays as it is, without its comments. A descriptor becomes the text that Confluent would store.
-    pub(crate) fn storable(&self, submitted: &str) -> String {
+    /// Text stays as it is, without its comments. A descriptor is printed as Confluent would.
+    pub(crate) fn storable(&self, submitted: &str) -> Storable {
         match descriptor(submitted) {
-            Some(file) => print::spelled(&self.0, Form::Canonical, Spelling::Confluent(&explicit(&file))),
-            None => spelling::without_comments(submitted),
+            Some(file) => self.printed(&file, Form::Canonical),
+            None => Storable {
+                is_repeated: self.is_generated(submitted),
+                ..Storable::plain(spelling::without_comments(submitted))
+            },
         }
     }
 
-    pub(crate) fn storable_normalized(&self, submitted: &str) -> String {
-        let explicit = descriptor(submitted).as_ref().map(explicit).unwrap_or_default();
-        print::spelled(&self.0, Form::Normalized, Spelling::Confluent(&explicit))
+    pub(crate) fn storable_normalized(&self, submitted: &str) -> Storable {
+        let storable = match descriptor(submitted) {
+            Some(file) => self.printed(&file, Form::Normalized),
+            None => {
+                Storable::plain(print::spelled(&self.0, Form::Normalized, Spelling::Confluent(&Explicit::default())))
+            }
+        };
+        Storable { is_repeated: true, ..storable }
+    }
+
+    fn printed(&self, submitted: &FileDescriptorProto, form: Form) -> Storable {
+        let explicit = explicit(submitted);
+        let text = print::spelled(&self.0, form, Spelling::Confluent(&explicit));
+        let lossy = print::spelled(&self.0, form, Spelling::ConfluentLossy(&explicit));
+        Storable { lossy_text: (lossy != text && !lossy.is_empty()).then_some(lossy), ..Storable::plain(text) }
     }
 }
 

@@ -41,18 +41,20 @@ impl<'a> Options<'a> {
     /// Each as `name = value`. A repeated option is printed once for each element.
     pub(super) fn print(&self, options: &DynamicMessage) -> Vec<String> {
         let mut members = self.members(options);
-        match self.spelling {
-            Spelling::Generated => members.retain(|it| it.is_extension || !DROPPED_BY_JAVA.contains(&it.name.as_str())),
-            // Confluent has the standard options in the order of `descriptor.proto`, then its own, then the others.
-            Spelling::Confluent(_) if self.form == Form::Canonical && members.len() > 1 => {
-                let descriptor = options.descriptor();
-                let declared = &descriptor.descriptor_proto().field;
-                members.sort_by_key(|member| {
-                    let position = declared.iter().position(|it| it.name() == member.name);
-                    (member.is_extension, position, !member.name.starts_with("confluent."))
-                });
-            }
-            _ => {}
+        if self.spelling.is_lossy() {
+            members.retain(|it| it.is_extension || !DROPPED_BY_JAVA.contains(&it.name.as_str()));
+        }
+        if matches!(self.spelling, Spelling::ConfluentLossy(_)) {
+            members.retain(|it| !it.is_extension || it.name.starts_with("confluent."));
+        }
+        // Confluent has the standard options in the order of `descriptor.proto`, then its own, then the others.
+        if self.is_confluents() && self.form == Form::Canonical && members.len() > 1 {
+            let descriptor = options.descriptor();
+            let declared = &descriptor.descriptor_proto().field;
+            members.sort_by_key(|member| {
+                let position = declared.iter().position(|it| it.name() == member.name);
+                (member.is_extension, position, !member.name.starts_with("confluent."))
+            });
         }
 
         let root = if self.is_confluents() { "" } else { "." };
@@ -65,7 +67,7 @@ impl<'a> Options<'a> {
     }
 
     fn is_confluents(&self) -> bool {
-        matches!(self.spelling, Spelling::Confluent(_))
+        self.spelling.explicit().is_some()
     }
 
     fn take<'n>(&self, name: &'n str) -> &'n str {

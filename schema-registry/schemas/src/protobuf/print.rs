@@ -30,6 +30,8 @@ pub(super) enum Spelling<'a> {
     Generated,
     /// The declarations that Confluent's registry prints for a descriptor. Its comparisons ignore only whitespace and comments.
     Confluent(&'a Explicit),
+    /// The same without the options that Confluent drops from a descriptor: those that Java drops, and all custom ones but its own.
+    ConfluentLossy(&'a Explicit),
 }
 
 /// What a submitted descriptor states although it is the default. Linking loses that.
@@ -38,6 +40,21 @@ pub(super) struct Explicit {
     pub(super) has_syntax: bool,
     /// The full names of the fields that have a `json_name`.
     pub(super) json_names: HashSet<String>,
+}
+
+impl<'a> Spelling<'a> {
+    /// What the descriptor states, if the spelling is Confluent's.
+    pub(super) fn explicit(self) -> Option<&'a Explicit> {
+        match self {
+            Spelling::Confluent(explicit) | Spelling::ConfluentLossy(explicit) => Some(explicit),
+            Spelling::Plain | Spelling::Identity | Spelling::Generated => None,
+        }
+    }
+
+    /// Whether it lacks the options that Java's printer drops.
+    pub(super) fn is_lossy(self) -> bool {
+        matches!(self, Spelling::Generated | Spelling::ConfluentLossy(_))
+    }
 }
 
 pub(super) fn file(file: &FileDescriptor, form: Form) -> String {
@@ -108,9 +125,9 @@ impl Printer<'_> {
     }
 
     fn file(&mut self, file: &FileDescriptor) {
-        match (self.syntax, self.spelling) {
+        match (self.syntax, self.spelling.explicit()) {
             (Syntax::Proto3, _) => self.line("syntax = \"proto3\";"),
-            (_, Spelling::Confluent(explicit)) if !explicit.has_syntax || self.form == Form::Normalized => {}
+            (_, Some(explicit)) if !explicit.has_syntax || self.form == Form::Normalized => {}
             _ => self.line("syntax = \"proto2\";"),
         }
         if !file.package_name().is_empty() {
@@ -122,7 +139,7 @@ impl Printer<'_> {
             let modifier = if proto.public_dependency.contains(&index) { "public " } else { weak };
             format!("import {modifier}{};", quote(path))
         });
-        let keeps_weak = matches!(self.spelling, Spelling::Plain | Spelling::Confluent(_));
+        let keeps_weak = !matches!(self.spelling, Spelling::Identity | Spelling::Generated);
         let imports = imports.filter(|it| keeps_weak || !it.starts_with("import weak"));
         self.paragraph(&self.ordered(imports, String::clone));
         self.options(&file.options());
@@ -154,7 +171,7 @@ impl Printer<'_> {
     /// Confluent has one block for each extended message, in the order of their first extensions.
     fn arranged(&self, extensions: Vec<ExtensionDescriptor>) -> Vec<ExtensionDescriptor> {
         let extended = |it: &ExtensionDescriptor| it.containing_message().full_name().to_owned();
-        if !matches!(self.spelling, Spelling::Confluent(_)) {
+        if self.spelling.explicit().is_none() {
             return self.ordered(extensions.into_iter(), |it| (extended(it), it.number()));
         }
         let first: HashMap<String, usize> =
@@ -186,12 +203,15 @@ impl Printer<'_> {
         let ranges = proto.reserved_range.iter().map(|it| (it.start().into(), i64::from(it.end()) - 1));
         self.reserved(ranges, FIELD_NUMBER_MAX, message.reserved_names());
 
-        if self.form == Form::Normalized || !matches!(self.spelling, Spelling::Confluent(_)) {
+        if self.form == Form::Normalized || self.spelling.explicit().is_none() {
             self.maps.extend(implicit_entries(message, self.form));
         }
         // A descriptor's fields are in the order of declaration, and `fields` has them by number.
         let declared = proto.field.iter().filter_map(|it| message.get_field_by_name(it.name()));
-        let fields = self.ordered(declared, FieldDescriptor::number);
+        let mut fields = self.ordered(declared, FieldDescriptor::number);
+        if self.spelling.explicit().is_some() {
+            fields.sort_by_key(|it| it.containing_oneof().is_some_and(|it| !it.is_synthetic()));
+        }
         if !fields.is_empty() {
             self.gap();
         }
@@ -201,7 +221,7 @@ impl Printer<'_> {
                 None => self.field(field.field_descriptor_proto(), &field.kind(), &field.options()),
                 Some(oneof) if printed.insert(oneof.name().to_owned()) => {
                     self.block(&format!("oneof {}", oneof.name()), |printer| {
-                        if !matches!(printer.spelling, Spelling::Generated) {
+                        if !printer.spelling.is_lossy() {
                             printer.options(&oneof.options());
                         }
                         for it in printer.ordered(oneof.fields(), FieldDescriptor::number) {
@@ -234,8 +254,8 @@ impl Printer<'_> {
                 _ => format!("default = {default}"),
             });
         }
-        let is_explicit = matches!(self.spelling, Spelling::Confluent(explicit)
-            if explicit.json_names.contains(&qualified(&self.scope, field.name())));
+        let is_explicit =
+            self.spelling.explicit().is_some_and(|it| it.json_names.contains(&qualified(&self.scope, field.name())));
         if let Some(name) = field.json_name.as_ref().filter(|&it| is_explicit || *it != default_json_name(field.name()))
         {
             settings.push(format!("json_name = {}", quote(name)));

@@ -105,6 +105,19 @@ fn the_validation_of_new_schemas_can_be_turned_off() {
     );
 }
 
+#[test]
+fn normalizing_omits_what_confluent_omits() {
+    let body = json!({ "schema": r#"{"type":"error","name":"R","doc":"","fields":[{"name":"a","type":"int"}]}"# });
+    let node = Cluster::default().node();
+    check(
+        &node,
+        &[
+            ("POST /subjects/s/versions?normalize=true", body.clone(), Ok(record(&["a"]))),
+            ("POST /subjects/s?normalize=true", body, id(1)),
+        ],
+    );
+}
+
 /// Each uses the one before it, so the last one depends on all.
 fn records(random: &mut Random) -> Vec<Record> {
     let mut records = Vec::new();

@@ -144,6 +144,43 @@ fn a_normalized_schema_has_confluents_form_unless_that_changes_its_meaning() {
     assert!(text.contains("(.acme.range)"), "{text}");
 }
 
+#[test]
+fn confluent_reads_a_descriptor_without_custom_options_and_ringlog_with_them() {
+    let (cluster, file) = (Cluster::default(), changed(&file(&mut Random(1)), 4));
+    check(&cluster.node(), &[("POST /subjects/acme/versions", proto(OPTIONS), id(1))]);
+    for subject in ["s", "t"] {
+        let registered =
+            send(&cluster.node(), &format!("POST /subjects/{subject}/versions"), &body(&file, Client::Python)).unwrap();
+        assert!(
+            registered["schema"].as_str().unwrap().contains("(acme.range)") && registered["id"] == 2,
+            "{registered}"
+        );
+        assert_eq!(
+            send(&cluster.node(), &format!("GET /subjects/{subject}/versions/1"), &NONE).as_ref(),
+            Ok(&registered)
+        );
+
+        let value = cluster.world().texts().into_iter().rfind(|it| it.0.contains("SCHEMA")).unwrap().1.unwrap();
+        let value: Value = serde_json::from_str(&value).unwrap();
+        assert!(!value["schema"].as_str().unwrap().contains("(acme."), "{value}");
+        assert!(value["guid"] == registered["guid"] && value["md5"].is_string(), "{value}");
+    }
+}
+
+#[test]
+fn normalizing_sorts_the_references() {
+    let references = |names: [&str; 2]| json!(names.map(|it| json!({ "name": it, "subject": "acme", "version": 1 })));
+    let body = with(proto("message M {}"), "references", references(["b", "a"]));
+    let sorted = Ok(json!({ "id": 2, "references": references(["a", "b"]) }));
+    check(
+        &node(),
+        &[
+            ("POST /subjects/s/versions?normalize=true", body.clone(), sorted.clone()),
+            ("POST /subjects/s", body, sorted),
+        ],
+    );
+}
+
 fn node() -> Registry {
     let node = Cluster::default().node();
     check(&node, &[("POST /subjects/acme/versions", proto(OPTIONS), id(1))]);

@@ -124,6 +124,12 @@ impl<'a> Options<'a> {
         format!("{{ key: {key}, value: {value} }}")
     }
 
+    fn float(&self, digits: &str) -> String {
+        // Confluent normalizes a whole number to an integer.
+        let is_normalized = self.is_confluents() && self.form == Form::Normalized;
+        digits.strip_suffix(".0").filter(|it| is_normalized && *it != "-0").unwrap_or(digits).to_lowercase()
+    }
+
     /// The value as a constant, or as one for each element of a list or map.
     fn constants(&self, value: &Value, kind: &Kind) -> Vec<String> {
         vec![match value {
@@ -146,8 +152,8 @@ impl<'a> Options<'a> {
             Value::I64(it) => it.to_string(),
             Value::U32(it) => it.to_string(),
             Value::U64(it) => it.to_string(),
-            Value::F32(it) => format!("{it:?}").to_lowercase(),
-            Value::F64(it) => format!("{it:?}").to_lowercase(),
+            Value::F32(it) => self.float(&format!("{it:?}")),
+            Value::F64(it) => self.float(&format!("{it:?}")),
         }]
     }
 }

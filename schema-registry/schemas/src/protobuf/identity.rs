@@ -61,11 +61,25 @@ impl Schema {
     pub(crate) fn storable_normalized(&self, submitted: &str) -> Storable {
         let storable = match descriptor(submitted) {
             Some(file) => self.printed(&file, Form::Normalized),
-            None => {
-                Storable::plain(print::spelled(&self.0, Form::Normalized, Spelling::Confluent(&Explicit::default())))
-            }
+            None => Storable::plain(print::spelled(
+                &self.0,
+                Form::Normalized,
+                Spelling::Confluent(&self.explicit_in(submitted)),
+            )),
         };
         Storable { is_repeated: true, ..storable }
+    }
+
+    /// A field counts if the text gives its `json_name` to any field.
+    fn explicit_in(&self, text: &str) -> Explicit {
+        let pairs = spelling::words(text).zip(spelling::words(text).skip(1));
+        let stated: HashSet<&str> = pairs.filter(|it| it.0 == "json_name").map(|it| it.1).collect();
+        let mut explicit = Explicit::default();
+        for message in messages(&self.0) {
+            let fields = message.fields().filter(|it| stated.contains(it.json_name()));
+            explicit.json_names.extend(fields.map(|it| it.full_name().to_owned()));
+        }
+        explicit
     }
 
     fn printed(&self, submitted: &FileDescriptorProto, form: Form) -> Storable {

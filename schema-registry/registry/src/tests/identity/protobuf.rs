@@ -138,6 +138,9 @@ fn a_normalized_schema_has_confluents_form_unless_that_changes_its_meaning() {
     let text = stored("s", &format!("syntax = 'proto2'; import 'acme.proto'; message M {{ {field} }}"));
     assert!(text.starts_with("import") && text.contains("[(acme.range) = { max: 2, min: 1 }, deprecated"), "{text}");
 
+    let text = stored("j", "message M { optional bool b = 1 [json_name = 'b']; optional bool c = 2; }");
+    assert!(text.contains(r#"b = 1 [json_name = "b"];"#) && text.contains("c = 2;"), "{text}");
+
     let shadow = "extend google.protobuf.FieldOptions { optional .acme.Range range = 50003; }";
     let imports = "import 'acme.proto'; import 'google/protobuf/descriptor.proto';";
     let text = stored("t", &format!("package shop.acme; {imports} {shadow} message M {{ {field} }}"));

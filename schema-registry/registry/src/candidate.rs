@@ -115,11 +115,18 @@ impl<'a> Candidate<'a> {
         best.map(|(_, version)| version)
     }
 
-    /// Like [`Candidate::find`], and also finds the source of a generated Java class, which lacks some of its options.
+    /// Like [`Candidate::find`], and also finds a schema by a reprint that has lost options: Java's of a generated class, or the text
+    /// that another registry has served for it.
     ///
     /// A registration must not do so, or those options could never be removed.
     pub(crate) fn look_up<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
-        self.find(versions).or_else(|| {
+        let is_lossy_reprint = |version: &&Version| {
+            let Some(text) = &version.lossy_text else { return false };
+            let content = Content { text: text.to_string(), ..Content::clone(&version.content) };
+            let lossy = self.view.parser.parse(self.view.state, version.context(), &content, Strictness::Stored);
+            lossy.is_ok_and(|it| it.schema.is_equivalent(&self.parsed.schema) && self.has_indexes_of(&it))
+        };
+        self.find(versions).or_else(|| self.similar(versions).find(is_lossy_reprint)).or_else(|| {
             let is_source = self.parsed.schema.source_test(&self.submitted)?;
             self.similar(versions).find(|it| {
                 let stored = self.view.parser.stored(self.view.state, it);

@@ -166,6 +166,8 @@ fn confluent_reads_a_descriptor_without_custom_options_and_ringlog_with_them() {
         let value = cluster.world().texts().into_iter().rfind(|it| it.0.contains("SCHEMA")).unwrap().1.unwrap();
         let value: Value = serde_json::from_str(&value).unwrap();
         assert!(!value["schema"].as_str().unwrap().contains("(acme."), "{value}");
+        let reprint = with_options(value["schema"].as_str().unwrap());
+        assert_eq!(id_of(&cluster.node(), &format!("POST /subjects/{subject}"), &reprint), Some(2));
         assert!(value["guid"] == registered["guid"] && value["md5"].is_string(), "{value}");
     }
 }

@@ -5,16 +5,20 @@ usage: .cache/venv/bin/python bench/hosts/reads.py [--io uring,posix] [--systems
 It needs `cargo xtask install`, `cargo build --release -p node -p bench`, and $TMPDIR on a disk. The broker has the first CPU, and the
 load the last. Each log is one partition of 16 KB batches, and each fetch asks for 1 MiB.
 
-1. A log of 32 MB is read again and again. Kafka first warms up until its rate is flat and its JIT compiler nearly idle.
-2. One consumer reads a new log twice. Then four consumers replay it at once.
-3. Four consumers replay another new log, which nothing has read before.
-4. Ringlog's memory is read again after it has idled. It idles while the later systems run.
+All systems run side by side and take turns, so that a change in the host's speed hits them alike. A figure is the median of the rounds.
+
+1. Kafka warms up until its rate is flat and its JIT compiler nearly idle.
+2. In each round, a log of 32 MB is read again and again. Then four consumers replay a new log at once, and do so a second time.
+3. One consumer reads another new log twice.
+4. Ringlog's memory is read again after it has idled.
 """
 import argparse
+import collections
 import contextlib
 import os
 import pathlib
 import re
+import statistics
 import time
 from typing import NamedTuple
 
@@ -25,6 +29,7 @@ import systems
 import clusters
 
 CACHED_BYTES, FETCH_BYTES, CONSUMERS = 32_000_000, 1 << 20, 4
+ONCE = {"once": True, "seconds": 120}
 BROKER_CPU, LOAD_CPU = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))
 
 
@@ -64,26 +69,27 @@ def warm_up(nodes: clusters.Cluster, seconds_max: int) -> bool:
     return time.monotonic() - began < seconds_max + 1
 
 
-def measure(nodes: clusters.Cluster, args: argparse.Namespace) -> dict[str, str]:
-    before = systems.memory_mb(nodes)
-    fill(nodes, "cached", min(CACHED_BYTES, args.megabytes * 10**6))
-    if isinstance(nodes[1], systems.Kafka) and not warm_up(nodes, args.warm_up_max):
-        print(f"Kafka was still warming up after {args.warm_up_max} s.\n", flush=True)
+def measure_round(nodes: clusters.Cluster, number: int, args: argparse.Namespace) -> dict[str, Read]:
     read(nodes, "cached", seconds=1)
-    cached = read(nodes, "cached", seconds=args.seconds)
+    cached, topic = read(nodes, "cached", seconds=args.seconds), f"replay-{number}"
+    fill(nodes, topic, args.megabytes * 10**6)
+    fresh, repeated = (read(nodes, topic, connections=CONSUMERS, **ONCE) for _ in range(2))
+    return {"Cached 1 MB fetches": cached, "Four consumers replay a new log": fresh, "Four consumers replay it again": repeated}
 
-    once = {"once": True, "seconds": 120}
-    fill(nodes, "first", args.megabytes * 10**6)
-    first, second = read(nodes, "first", **once), read(nodes, "first", **once)
-    repeated = read(nodes, "first", connections=CONSUMERS, **once)
-    fill(nodes, "second", args.megabytes * 10**6)
-    fresh = read(nodes, "second", connections=CONSUMERS, **once)
 
-    cells = {f"Bytes from disk per byte, {name} pass over {args.megabytes} MB": f"{it.disk_bytes_per_byte:.2f}"
-             for name, it in [("first", first), ("second", second)]}
-    for name, it in [("Cached 1 MB fetches", cached), ("Four consumers replay a new log", fresh), ("Four consumers replay a log that was read", repeated)]:
-        cells |= {f"{name}, MB/s": f"{it.mb_per_s:,.0f}", f"{name}, CPU s/GB": f"{it.cpu_s_per_gb:.2f}"}
-    return cells | {"Resident memory before, MB": f"{before:,.0f}", "Resident memory at its peak, MB": f"{systems.memory_mb(nodes, 'VmHWM'):,.0f}"}
+def measure_passes(nodes: clusters.Cluster, megabytes: int) -> dict[str, str]:
+    fill(nodes, "passes", megabytes * 10**6)
+    return {f"Bytes from disk per byte, {name} pass over {megabytes} MB": f"{read(nodes, 'passes', **ONCE).disk_bytes_per_byte:.2f}"
+            for name in ("first", "second")}
+
+
+def summarize(rounds: list[dict[str, Read]]) -> dict[str, str]:
+    cells = {}
+    for name in rounds[0]:
+        rates, costs = [it[name].mb_per_s for it in rounds], [it[name].cpu_s_per_gb for it in rounds]
+        cells[f"{name}, MB/s"] = f"{statistics.median(rates):,.0f} ({min(rates):,.0f} to {max(rates):,.0f})"
+        cells[f"{name}, CPU s/GB"] = f"{statistics.median(costs):.2f}"
+    return cells
 
 
 def main() -> None:
@@ -91,26 +97,34 @@ def main() -> None:
     parser.add_argument("--systems", default="ringlog,kafka", choices=["ringlog", "kafka", "ringlog,kafka"], metavar="ringlog,kafka")
     parser.add_argument("--io", default="uring", help="Ringlog's I/O drivers; each gets a column [default: uring]")
     parser.add_argument("--megabytes", type=int, default=500, help="the size of a replayed log [default: 500]")
-    parser.add_argument("--seconds", type=int, default=4, help="the measured time of cached fetches [default: 4]")
-    parser.add_argument("--warm-up-max", type=int, default=40, help="the limit of Kafka's warm-up, in seconds [default: 40]")
+    parser.add_argument("--rounds", type=int, default=3, help="[default: 3]")
+    parser.add_argument("--seconds", type=int, default=3, help="the measured time of cached fetches [default: 3]")
+    parser.add_argument("--warm-up-max", type=int, default=180, help="the limit of Kafka's warm-up, in seconds [default: 180]")
     parser.add_argument("--idle", type=int, default=60, help="the least time for which Ringlog idles, in seconds [default: 60]")
     args = parser.parse_args()
     drivers = args.io.split(",") if "ringlog" in args.systems else []
-    rig.exit_after((len(drivers) + 1) * (120 + args.seconds + args.megabytes / 10) + args.warm_up_max + args.idle)
+    wanted = {f"Ringlog, {driver}": ("ringlog", driver) for driver in drivers} | ({"Kafka": ("kafka", "auto")} if "kafka" in args.systems else {})
+    rig.exit_after(len(wanted) * (args.rounds + 1) * (60 + args.seconds + args.megabytes / 10) + args.warm_up_max + args.idle)
 
-    columns, idling = {}, {}
     with contextlib.ExitStack() as stack:
-        for driver in drivers:
-            name, nodes = f"Ringlog, {driver}", stack.enter_context(systems.cluster("ringlog", [None], [BROKER_CPU], driver))
-            columns[name] = measure(nodes, args)
-            idling[name] = nodes, time.monotonic()
-        if "kafka" in args.systems:
-            with systems.cluster("kafka", [None], [BROKER_CPU]) as nodes:
-                columns["Kafka"] = measure(nodes, args)
+        running = {name: stack.enter_context(systems.cluster(system, [None], [BROKER_CPU], io)) for name, (system, io) in wanted.items()}
+        before = {name: systems.memory_mb(nodes) for name, nodes in running.items()}
+        for nodes in running.values():
+            fill(nodes, "cached", min(CACHED_BYTES, args.megabytes * 10**6))
+        if "Kafka" in running and not warm_up(running["Kafka"], args.warm_up_max):
+            print(f"Kafka was still warming up after {args.warm_up_max} s.\n", flush=True)
 
-        for name, (nodes, since) in idling.items():
-            time.sleep(max(0.0, since + args.idle - time.monotonic()))
-            columns[name]["Resident memory after idling, MB"] = f"{systems.memory_mb(nodes):,.0f} ({time.monotonic() - since:.0f} s)"
+        rounds = collections.defaultdict(list)
+        for number in range(args.rounds):
+            for name in list(running)[::-1 if number % 2 else 1]:
+                rounds[name].append(measure_round(running[name], number, args))
+        columns = {name: measure_passes(nodes, args.megabytes) | summarize(rounds[name]) for name, nodes in running.items()}
+
+        time.sleep(args.idle if drivers else 0)
+        for name, nodes in running.items():
+            columns[name] |= {"Resident memory before, MB": f"{before[name]:,.0f}",
+                              "Resident memory at its peak, MB": f"{systems.memory_mb(nodes, 'VmHWM'):,.0f}",
+                              f"Resident memory after idling for {args.idle} s, MB": f"{systems.memory_mb(nodes):,.0f}"}
     print(rig.table(columns))
 
 

@@ -136,24 +136,7 @@ pub struct TxnMarkerParams {
     /// Enables coordinator epoch fencing: the marker is rejected if the partition has seen a higher coordinator epoch
     /// for this producer. A single-node cluster turns it off for its own markers, because it has no newer coordinator,
     /// whatever epochs another broker has left in the log.
-    pub may_be_stale: bool,
-}
-
-impl TxnMarkerParams {
-    pub(crate) fn new(
-        producer_id: i64,
-        epoch: i16,
-        marker: Marker,
-        bumps_epoch: bool,
-        checks_coordinator_epoch: bool,
-    ) -> Self {
-        Self { producer_id, epoch, marker, bumps_epoch, may_be_stale: checks_coordinator_epoch }
-    }
-
-    /// Whether the partition rejects the marker if it has seen a higher coordinator epoch for this producer.
-    pub(crate) fn checks_coordinator_epoch(&self) -> bool {
-        self.may_be_stale
-    }
+    pub checks_coordinator_epoch: bool,
 }
 
 /// A Produce request's `acks`.

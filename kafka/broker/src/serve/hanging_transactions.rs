@@ -108,8 +108,13 @@ impl<S: Storage> Broker<S> {
     /// Appends an abort marker. Its result is ignored: the next check finds out whether the transaction is still open.
     pub(super) fn abort_hanging(&mut self, (key, producer_id, open): (PartitionKey, i64, OpenTransaction)) {
         let marker = Marker { is_commit: false, coordinator_epoch: 0 };
-        let params =
-            TxnMarkerParams { producer_id, epoch: open.epoch.max(0), marker, bumps_epoch: false, may_be_stale: false };
+        let params = TxnMarkerParams {
+            producer_id,
+            epoch: open.epoch.max(0),
+            marker,
+            bumps_epoch: false,
+            checks_coordinator_epoch: false,
+        };
         let request_id = self.pending_requests.next_id();
         self.handle_partition_requests(
             self.shard,

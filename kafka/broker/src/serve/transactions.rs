@@ -202,8 +202,13 @@ impl<S: Storage> Broker<S> {
         let bumps_epoch = markers.version >= TRANSACTION_VERSION_2;
         // Only a cluster with other brokers can have a newer coordinator.
         let checks_coordinator_epoch = self.image.has_peers();
-        let params =
-            TxnMarkerParams::new(markers.producer_id, markers.epoch, marker, bumps_epoch, checks_coordinator_epoch);
+        let params = TxnMarkerParams {
+            producer_id: markers.producer_id,
+            epoch: markers.epoch,
+            marker,
+            bumps_epoch,
+            checks_coordinator_epoch,
+        };
 
         let mut by_leader = self.coordinators.transactions.route_markers(self.now, &self.image, markers);
         if let Some(local) = by_leader.remove(&self.settings.node_id) {

@@ -1,10 +1,12 @@
 //! Conversions between the released types of `ask` and those of `partition::request`. The released variants of
 //! [`Message`](crate::Message) carry the former.
 
-use super::in_partition::ask::{self, Ask, Enlisting, FetchAsk, Fetched, Fetcher, PartTicket, ProduceAsk, Tell};
+use super::in_partition::ask::{
+    self, Ask, Enlisting, FetchAsk, Fetched, Fetcher, MarkAsk, PartTicket, ProduceAsk, Tell,
+};
 use crate::partition::request::{
     FetchClient, FetchHint, FetchParams, FetchResult, PartitionRequest, PartitionResponse, ProduceParams, ReplicaFetch,
-    ReplyTo, TxnVerification,
+    ReplyTo, TxnMarkerParams, TxnVerification,
 };
 use protocol::internal::fetch::{FetchOffsets, OffsetFields};
 
@@ -29,6 +31,10 @@ macro_rules! convert_structs {
 
 convert_structs!(PartTicket, ReplyTo, { shard: shard, gather: request_id, slot: slot });
 convert_structs!(Enlisting, TxnVerification, { id: transactional_id, adds: adds_partition, is_verified: is_verified });
+convert_structs!(MarkAsk, TxnMarkerParams, {
+    producer_id: producer_id, epoch: epoch, marker: marker, bumps_epoch: bumps_epoch,
+    may_be_stale: checks_coordinator_epoch
+});
 convert_structs!(FetchAsk, FetchParams, {
     offset: offset, bytes_max: bytes_max, budget: shard_bytes_max, current_epoch: current_leader_epoch,
     last_epoch: last_fetched_epoch, bytes_min: bytes_min, first_of_each: min_one_batch, read_committed: read_committed,
@@ -183,8 +189,8 @@ impl<C> From<Ask<C>> for PartitionRequest<C> {
     fn from(old: Ask<C>) -> Self {
         match old {
             Ask::Produce(params) => Self::Produce(params.into()),
-            Ask::Mark(params) => Self::WriteTxnMarker(params, None),
-            Ask::MarkDecided(params, decided_ms) => Self::WriteTxnMarker(params, Some(decided_ms)),
+            Ask::Mark(params) => Self::WriteTxnMarker(params.into(), None),
+            Ask::MarkDecided(params, decided_ms) => Self::WriteTxnMarker(params.into(), Some(decided_ms)),
             Ask::Fetch(params) => Self::Fetch(params.into()),
             Ask::ListOffset(params) => Self::ListOffsets(params),
             Ask::ListSegments { timestamp, count_max } => Self::ListSegments { timestamp, count_max },
@@ -201,8 +207,8 @@ impl<C> From<PartitionRequest<C>> for Ask<C> {
     fn from(new: PartitionRequest<C>) -> Self {
         match new {
             PartitionRequest::Produce(params) => Self::Produce(params.into()),
-            PartitionRequest::WriteTxnMarker(params, None) => Self::Mark(params),
-            PartitionRequest::WriteTxnMarker(params, Some(decided_ms)) => Self::MarkDecided(params, decided_ms),
+            PartitionRequest::WriteTxnMarker(params, None) => Self::Mark(params.into()),
+            PartitionRequest::WriteTxnMarker(params, Some(decided_ms)) => Self::MarkDecided(params.into(), decided_ms),
             PartitionRequest::Fetch(params) | PartitionRequest::Acknowledge(params) => Self::Fetch(params.into()),
             PartitionRequest::ListOffsets(params) => Self::ListOffset(params),
             PartitionRequest::ListSegments { timestamp, count_max } => Self::ListSegments { timestamp, count_max },

@@ -92,8 +92,7 @@ impl<C> Partition<C> {
         if !(0..Marker::GAP_PRODUCER_ID).contains(&producer_id) || epoch < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
-        if params.checks_coordinator_epoch() && marker.coordinator_epoch < self.producers.coordinator_epoch(producer_id)
-        {
+        if params.checks_coordinator_epoch && marker.coordinator_epoch < self.producers.coordinator_epoch(producer_id) {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
 

@@ -39,7 +39,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             epoch: marker.producer_epoch,
             marker: Marker { is_commit: marker.transaction_result, coordinator_epoch: marker.coordinator_epoch },
             bumps_epoch: i16::from(marker.transaction_version) >= TRANSACTION_VERSION_2,
-            may_be_stale: true,
+            checks_coordinator_epoch: true,
         };
         parts.add_topic(Arc::from(&*requested.name), Uuid::ZERO);
         let topic = broker.access(request).topic_ref(&requested.name);

@@ -2,7 +2,7 @@
 
 pub use crate::partition::request::{
     Acks, ListOffsetsParams as ListAsk, ProduceError as Failure, ProduceResult as Produced,
-    TimestampAndOffset as Listed, TxnMarkerParams as MarkAsk,
+    TimestampAndOffset as Listed,
 };
 
 use crate::io::{PartitionKey, ShardId};
@@ -10,7 +10,7 @@ use crate::log_dirs::DirId;
 use crate::partition::producers::ActiveProducer;
 use crate::store::Chunk;
 use protocol::ErrorCode;
-use protocol::batch::AbortedTransaction;
+use protocol::batch::{AbortedTransaction, Marker};
 use std::sync::Arc;
 
 /// The state of a follower, as one of its fetches reports it.
@@ -138,6 +138,21 @@ pub struct Enlisting {
     pub adds: bool,
     /// The coordinator has confirmed it, or verification is disabled.
     pub is_verified: bool,
+}
+
+/// One partition of a WriteTxnMarkers request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MarkAsk {
+    /// The producer whose transaction ends.
+    pub producer_id: i64,
+    /// The producer epoch from this marker on.
+    pub epoch: i16,
+    /// Commit or abort, and the coordinator epoch.
+    pub marker: Marker,
+    /// `epoch` is above the transaction's epoch (KIP-890).
+    pub bumps_epoch: bool,
+    /// The marker is rejected if the partition has seen a higher coordinator epoch for this producer.
+    pub may_be_stale: bool,
 }
 
 /// One partition of a Fetch request.

@@ -27,6 +27,7 @@
 //! 6. **Snapshots.** The host decides when to take one. Write `snapshot_header`, the data and `snapshot_footer`; flush,
 //!    rename and flush the directory; then call `handle_snapshot_written`. `delete_before` can then trim the log.
 
+mod alarm;
 mod clock;
 mod compat;
 mod config;
@@ -45,12 +46,14 @@ mod snapshot;
 mod timeout_extension;
 mod voters;
 
+pub use alarm::AlarmKind;
 pub use clock::Now;
+pub use compat::Alarm;
 #[doc(hidden)]
 pub use compat::Refusal;
 pub use config::{Config, Timeouts};
 pub use disk::DiskOp;
-pub use effect::{Alarm, Effect, LeaderAndEpoch, ReplyTo};
+pub use effect::{Effect, LeaderAndEpoch, ReplyTo};
 pub use forced::{force_voters, is_forced, is_forced_state};
 pub use in_flight::{Failure, RequestId};
 pub use log::{LogError, OffsetAndEpoch};

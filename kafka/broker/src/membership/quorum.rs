@@ -27,7 +27,7 @@ use crate::request::Request;
 use crate::settings::ClusterSettings;
 use protocol::batch::iter_batches;
 use protocol::{ApiKey, ErrorCode, VersionRange};
-use raft::{Alarm, LeaderAndEpoch, Quorum, ReplyTo};
+use raft::{AlarmKind, LeaderAndEpoch, Quorum, ReplyTo};
 use std::sync::Arc;
 
 impl Membership {
@@ -279,23 +279,24 @@ impl Membership {
                 }
                 raft::Effect::LoadSnapshot(_) => self.apply_rejected_duplicate_nodes(cx.now, cluster),
                 raft::Effect::Leader(leader) => return Some(MembershipEvent::Leader(leader)),
-                raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
-                    "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
-                     Keep the log directories that have your records, and do not edit their cluster.id. Start the \
-                     other with an empty directory: it joins",
-                    cx.settings.cluster_id.as_deref().unwrap_or_default()
-                ),
-                // This node advertises the leader's address, and would send its followers there once elected. Static
-                // voters are not affected, because their configured addresses override the advertised ones.
-                raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::DuplicateVoter)) if cluster.voters.is_empty() => {
-                    let why = format!("advertised.listeners: {at} is the active controller's address; use this node's");
-                    return Some(MembershipEvent::Failed(why));
-                }
-                raft::Effect::Alarm(alarm) => match alarm.as_duplicate_node_id() {
+                raft::Effect::Alarm(alarm) => match alarm.kind() {
+                    AlarmKind::RequestRejected(at, ErrorCode::InconsistentClusterId) => tracing::error!(
+                        "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
+                         Keep the log directories that have your records, and do not edit their cluster.id. Start the \
+                         other with an empty directory: it joins",
+                        cx.settings.cluster_id.as_deref().unwrap_or_default()
+                    ),
+                    // This node advertises the leader's address, and would send its followers there once elected. Static
+                    // voters are not affected, because their configured addresses override the advertised ones.
+                    AlarmKind::RequestRejected(at, ErrorCode::DuplicateVoter) if cluster.voters.is_empty() => {
+                        let why =
+                            format!("advertised.listeners: {at} is the active controller's address; use this node's");
+                        return Some(MembershipEvent::Failed(why));
+                    }
                     // The leader has this node's id. If this node is a broker, it sends BrokerRegistration to that
                     // leader anyway. The controller learns of the duplicate id from the request, and rejects this
                     // process from then on.
-                    Some(at) if cluster.is_broker => {
+                    AlarmKind::DuplicateNodeId(at) if cluster.is_broker => {
                         let call = self.lifecycle.registration_request(
                             self.replica.image(),
                             cluster,
@@ -303,15 +304,17 @@ impl Membership {
                         );
                         let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
                         cx.links.call(
-                            at,
+                            &at,
                             Channel::Heartbeats,
                             call,
                             MembershipCall::Duplicate(at.clone()),
                             deadline_ms,
                         );
                     }
-                    Some(at) => return Some(MembershipEvent::Failed(self.duplicate_id_message(at))),
-                    None => tracing::error!("controller quorum: {alarm}"),
+                    AlarmKind::DuplicateNodeId(at) => {
+                        return Some(MembershipEvent::Failed(self.duplicate_id_message(&at)));
+                    }
+                    _ => tracing::error!("controller quorum: {alarm}"),
                 },
                 raft::Effect::Stopped => return Some(MembershipEvent::Stopped),
             }

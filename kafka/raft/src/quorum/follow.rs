@@ -9,8 +9,8 @@ use protocol::messages::{FetchRequest, FetchSnapshotRequest};
 use super::Quorum;
 use super::role::Role;
 use super::storage::Completion;
+use crate::alarm::AlarmKind;
 use crate::disk::DiskOp;
-use crate::effect::Alarm;
 use crate::in_flight::RequestKind;
 use crate::limits::SNAPSHOT_BYTES_MAX;
 use crate::log::{LogError, OffsetAndEpoch};
@@ -138,25 +138,25 @@ impl Quorum {
 
     /// Handles the leader's Fetch response, which has a diverging epoch, a snapshot id or records. Its high watermark
     /// is used only in the last case, in which the two logs are known to match.
-    pub(super) fn on_fetch_response(&mut self, from: Address, response: &PartitionData<'_>) -> Result<(), Alarm> {
+    pub(super) fn on_fetch_response(&mut self, from: Address, response: &PartitionData<'_>) -> Result<(), AlarmKind> {
         let diverging =
             OffsetAndEpoch { epoch: response.diverging_epoch.epoch, offset: response.diverging_epoch.end_offset };
         let snapshot = OffsetAndEpoch { epoch: response.snapshot_id.epoch, offset: response.snapshot_id.end_offset };
         if self.follower().snapshot.is_some() {
             // The outstanding request was a FetchSnapshot.
-            return Err(Alarm::Malformed(from));
+            return Err(AlarmKind::MalformedResponse(from));
         } else if diverging.epoch >= 0 {
             // The log has a tail that the leader lacks. Truncate it, but never below the high watermark. A truncation
             // that removes nothing would repeat forever.
             match self.truncation_offset(diverging).filter(|offset| *offset >= self.high_watermark) {
                 None => return Err(self.committed_diverges()),
-                Some(offset) if offset == self.log.end().offset => return Err(Alarm::Malformed(from)),
+                Some(offset) if offset == self.log.end().offset => return Err(AlarmKind::MalformedResponse(from)),
                 Some(offset) => self.truncate(offset),
             }
         } else if snapshot.epoch >= 0 || snapshot.offset >= 0 {
             // The leader no longer has the records that this replica needs, so fetch its snapshot first.
             if snapshot.offset < 0 || !(0..=self.election_state.epoch).contains(&snapshot.epoch) {
-                return Err(Alarm::Malformed(from));
+                return Err(AlarmKind::MalformedResponse(from));
             }
             if snapshot.offset <= self.high_watermark {
                 return Err(self.committed_diverges());
@@ -190,7 +190,7 @@ impl Quorum {
         &mut self,
         from: Address,
         response: &PartitionResult<'_>,
-    ) -> Result<(), Alarm> {
+    ) -> Result<(), AlarmKind> {
         let id = OffsetAndEpoch { epoch: response.snapshot_id.epoch, offset: response.snapshot_id.end_offset };
         let (position, size_bytes) = (response.position.cast_unsigned(), response.size.cast_unsigned());
         let chunk = response.unaligned_records.bytes().unwrap_or_default();
@@ -199,8 +199,13 @@ impl Quorum {
                 && !chunk.is_empty()
                 && (position + chunk.len() as u64..=SNAPSHOT_BYTES_MAX).contains(&size_bytes)
         };
-        let reader =
-            self.follower().snapshot.take().filter(is_next_chunk).ok_or(Alarm::Malformed(from))?.read(chunk)?;
+        let reader = self
+            .follower()
+            .snapshot
+            .take()
+            .filter(is_next_chunk)
+            .ok_or(AlarmKind::MalformedResponse(from))?
+            .read(chunk)?;
         self.disk.push(DiskOp::WriteSnapshot { position, bytes: chunk.to_vec() }, Completion::Nothing);
         if reader.position() == size_bytes {
             self.install_snapshot(reader.finish()?);
@@ -273,8 +278,8 @@ impl Quorum {
         follower
     }
 
-    fn committed_diverges(&self) -> Alarm {
-        Alarm::CommittedDiverges { replica_id: self.config.local.id, high_watermark: self.high_watermark }
+    fn committed_diverges(&self) -> AlarmKind {
+        AlarmKind::CommittedDiverges { replica_id: self.config.local.id, high_watermark: self.high_watermark }
     }
 
     fn fetch_request(&self) -> Request<'static> {

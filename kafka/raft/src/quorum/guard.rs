@@ -21,7 +21,7 @@ use super::responses::CurrentLeader;
 use super::role::Role;
 use super::serve_fetch::Fetch;
 use super::{Origin, Quorum, State};
-use crate::effect::Alarm;
+use crate::alarm::AlarmKind;
 use crate::log::OffsetAndEpoch;
 use crate::voters::ReplicaKey;
 
@@ -72,10 +72,10 @@ impl Quorum {
 }
 
 /// Fails if the diverging offset would make the replica truncate records that it knows to be committed.
-pub(super) fn check_diverging(fetch: &Fetch, diverging: OffsetAndEpoch) -> Result<(), Alarm> {
+pub(super) fn check_diverging(fetch: &Fetch, diverging: OffsetAndEpoch) -> Result<(), AlarmKind> {
     match fetch.high_watermark {
         Some(high_watermark) if diverging.offset < high_watermark => {
-            Err(Alarm::CommittedDiverges { replica_id: fetch.replica.id, high_watermark })
+            Err(AlarmKind::CommittedDiverges { replica_id: fetch.replica.id, high_watermark })
         }
         _ => Ok(()),
     }

@@ -49,10 +49,11 @@ pub use self::lead::AppendError;
 use self::role::Role;
 pub use self::role::State;
 use self::storage::Completion;
+use crate::alarm::AlarmKind;
 use crate::clock::{Clock, Now};
 use crate::config::Config;
 use crate::disk::{DiskOp, DiskQueue};
-use crate::effect::{Alarm, Effect, LeaderAndEpoch, ReplyTo};
+use crate::effect::{Effect, LeaderAndEpoch, ReplyTo};
 use crate::in_flight::{InFlight, RequestKind};
 use crate::limits::{ALARM_INTERVAL_MS, ALARMS_MAX};
 use crate::log::{Log, OffsetAndEpoch};
@@ -104,7 +105,7 @@ pub struct Quorum {
     /// The last [`Effect::Leader`].
     announced: LeaderAndEpoch,
     /// Recently raised alarms, each with the time until which it is suppressed.
-    alarms: Vec<(Alarm, u64)>,
+    alarms: Vec<(AlarmKind, u64)>,
     /// The number of leader discovery attempts. It selects the next peer, round-robin.
     discovery_count: usize,
     /// Whether auto-join may add this replica to the voters. It is cleared once the replica has seen itself in a
@@ -462,11 +463,11 @@ impl Quorum {
     }
 
     /// Raises an alarm. Retries hit the same fault repeatedly, so duplicates are rate-limited.
-    fn raise_alarm(&mut self, alarm: Alarm) {
+    fn raise_alarm(&mut self, alarm: AlarmKind) {
         self.alarms.retain(|(_, until_ms)| *until_ms > self.clock.now.mono_ms);
         if self.alarms.len() < ALARMS_MAX && self.alarms.iter().all(|(raised, _)| *raised != alarm) {
             self.alarms.push((alarm.clone(), self.clock.after(ALARM_INTERVAL_MS)));
-            self.effects.push_back(Effect::Alarm(alarm));
+            self.effects.push_back(Effect::Alarm(alarm.into()));
         }
     }
 

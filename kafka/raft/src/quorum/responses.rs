@@ -4,8 +4,8 @@
 use protocol::ErrorCode;
 
 use super::{Quorum, State};
+use crate::alarm::AlarmKind;
 use crate::clock::Now;
-use crate::effect::Alarm;
 use crate::in_flight::{Failure, RequestId, RequestKind};
 use crate::message::{Response, error_of, metadata_partition};
 use crate::voters::Address;
@@ -53,7 +53,7 @@ impl Quorum {
         }
     }
 
-    fn on_response(&mut self, kind: RequestKind, from: Address, response: &Response<'_>) -> Result<(), Alarm> {
+    fn on_response(&mut self, kind: RequestKind, from: Address, response: &Response<'_>) -> Result<(), AlarmKind> {
         match (kind, response) {
             _ if response.error() != ErrorCode::None => return self.on_error(kind, from, response.error()),
             (RequestKind::Probe, Response::ApiVersions(versions)) => self.on_probed(Some(versions)),
@@ -68,8 +68,8 @@ impl Quorum {
         kind: RequestKind,
         from: Address,
         response: &Response<'_>,
-    ) -> Result<(), Alarm> {
-        let Some((error, leader)) = error_and_leader(response) else { return Err(Alarm::Malformed(from)) };
+    ) -> Result<(), AlarmKind> {
+        let Some((error, leader)) = error_and_leader(response) else { return Err(AlarmKind::MalformedResponse(from)) };
 
         // A peer in an older epoch knows nothing about the current leader or election.
         if leader.epoch < self.election_state.epoch {
@@ -108,7 +108,7 @@ impl Quorum {
             (RequestKind::Fetch, _)
                 if self.election_state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
             {
-                return Err(Alarm::duplicate_node_id(from));
+                return Err(AlarmKind::DuplicateNodeId(from));
             }
             (RequestKind::Fetch, _) if self.state() != State::Follower => self.on_failure(kind),
             (RequestKind::Fetch, Response::Fetch(fetch)) => {
@@ -117,12 +117,12 @@ impl Quorum {
             (RequestKind::Fetch, Response::FetchSnapshot(fetch)) => {
                 self.on_fetch_snapshot_response(from, &fetch.topics[0].partitions[0])?
             }
-            _ => return Err(Alarm::Malformed(from)),
+            _ => return Err(AlarmKind::MalformedResponse(from)),
         }
         Ok(())
     }
 
-    fn on_error(&mut self, kind: RequestKind, from: Address, error: ErrorCode) -> Result<(), Alarm> {
+    fn on_error(&mut self, kind: RequestKind, from: Address, error: ErrorCode) -> Result<(), AlarmKind> {
         use ErrorCode as E;
         let is_own_address = self.config.endpoints.address(&self.config.listener) == Some(&from);
         match (kind, error) {
@@ -139,7 +139,7 @@ impl Quorum {
             // alarm carries DUPLICATE_VOTER in place of the leader's INVALID_REQUEST. No other alarm uses that code, so
             // the host can recognize a duplicate address by it.
             (RequestKind::UpdateLocalVoter, E::InvalidRequest) if is_own_address => {
-                return Err(Alarm::Refused(from, E::DuplicateVoter));
+                return Err(AlarmKind::RequestRejected(from, E::DuplicateVoter));
             }
             (RequestKind::UpdateLocalVoter, E::UnsupportedVersion) => self.on_failure(kind),
             // Retrying does not fix these errors. They need an operator.
@@ -147,7 +147,7 @@ impl Quorum {
                 _,
                 E::InconsistentClusterId | E::ClusterAuthorizationFailed | E::InvalidRequest | E::UnsupportedVersion,
             ) => {
-                return Err(Alarm::Refused(from, error));
+                return Err(AlarmKind::RequestRejected(from, error));
             }
             (RequestKind::Fetch, _) => {
                 self.on_fetch_error(&from, error);

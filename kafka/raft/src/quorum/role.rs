@@ -15,8 +15,8 @@ use super::follow::Follower;
 use super::lead::Leader;
 use super::storage::Completion;
 use super::{Quorum, Shutdown};
+use crate::alarm::AlarmKind;
 use crate::disk::DiskOp;
-use crate::effect::Alarm;
 use crate::quorum_state::QuorumState;
 use crate::voters::Endpoints;
 
@@ -129,12 +129,14 @@ impl Quorum {
     }
 
     /// Records an epoch and its leader that a peer has reported, without following that leader yet.
-    pub(super) fn observe_leader(&mut self, epoch: i32, leader_id: Option<i32>) -> Result<(), Alarm> {
+    pub(super) fn observe_leader(&mut self, epoch: i32, leader_id: Option<i32>) -> Result<(), AlarmKind> {
         if epoch > self.election_state.epoch {
             self.enter_epoch(epoch);
         }
         match (leader_id, self.election_state.leader_id) {
-            (Some(got), Some(expected)) if got != expected => return Err(Alarm::TwoLeaders { epoch, got, expected }),
+            (Some(got), Some(expected)) if got != expected => {
+                return Err(AlarmKind::TwoLeaders { epoch, got, expected });
+            }
             // A reported leader with this node's own id is not recorded. If this replica does not remember leading,
             // that leader was this node before its disk was replaced.
             (Some(id), None) if id != self.config.local.id => {

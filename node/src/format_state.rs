@@ -40,5 +40,5 @@ pub(crate) fn is_listener_optional(dirs: &[PathBuf], log: &mut Option<Inspected>
 
 /// The metadata in `log`, unless it is empty or unreadable.
 pub(crate) fn image_of(log: Option<&Inspected>) -> Option<MetadataImage> {
-    log?.image(MetadataImage::default()).filter(|image| image.version() > 0)
+    log?.image(MetadataImage::default()).filter(|image| image.end_offset() > 0)
 }

@@ -289,7 +289,7 @@ async fn scan_private(
         None => known = released::open(io, data, known).await?,
     }
     let kafka = kafka_folder::look(io, &mut dirs, private_log.as_ref(), metadata_dir).await?;
-    let is_first = private_log.is_none() && known.version() == 0;
+    let is_first = private_log.is_none() && known.end_offset() == 0;
     if let Some(image) = kafka.image.as_deref().filter(|_| is_first) {
         kafka_folder::refuse_missing(io, &dirs, image, settings.broker.node_id).await?;
     }

@@ -36,7 +36,7 @@ async fn read_metadata(io: &Io, home: &Path) -> Option<MetadataImage> {
     } else {
         read_at_rest(io, home, MetadataImage::default()).await.ok()?
     };
-    (image.version() > 0).then_some(image)
+    (image.end_offset() > 0).then_some(image)
 }
 
 /// The topic name and label of the log's stray directory. `None` if the log was deleted or reassigned.

@@ -31,7 +31,7 @@ impl Survivor {
         }
 
         let replay = inspected.replay(recovery::empty_image()).map_err(io::Error::other)?;
-        if replay.image().version() == 0 {
+        if replay.image().end_offset() == 0 {
             return Err(io::Error::other("the metadata log is empty"));
         }
         Ok(Survivor { inspected, replay })
@@ -91,7 +91,7 @@ impl Survivor {
             let mut new = Recovery::default();
             (new.included, new.first_epoch) = (included, first_forced.unwrap_or(i32::MAX));
             if first_forced.is_some() || quorum.voters().is_empty() {
-                new.voters.extend(quorum.electorate());
+                new.voters.extend(quorum.last_election_voters());
             } else {
                 new.voters.extend(quorum.voters().into_iter().map(|(id, _)| id));
             }

@@ -35,7 +35,7 @@ pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
         && let Ok(log) = inspect(data)
         && log.incompleteness().is_none()
     {
-        return log.image(MetadataImage::default()).filter(|image| image.version() > 0);
+        return log.image(MetadataImage::default()).filter(|image| image.end_offset() > 0);
     }
 
     let folder = data.join(metadata_log::FOLDER);

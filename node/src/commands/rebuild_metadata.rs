@@ -195,7 +195,7 @@ fn report(image: &MetadataImage, known: &MetadataImage, io: &mut Io<'_>) -> Outc
         "Check access first: without its ACLs a topic is open to all if allow.everyone.if.no.acl.found=true, and a SCRAM user that is \
          lost must be created again through a listener without SCRAM."
     )?;
-    match known.version() {
+    match known.end_offset() {
         0 => writeln!(io.out, "Lost: all dynamic settings, users, ACLs and quotas.")?,
         end => writeln!(
             io.out,

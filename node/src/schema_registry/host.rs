@@ -32,7 +32,7 @@ impl NodeHost {
 
     /// The newest metadata of any shard, since any of them may lead `_schemas` or validate a topic.
     fn image(&self) -> Option<Arc<MetadataImage>> {
-        self.feeds().iter().filter_map(|feed| feed.image()).max_by_key(|image| image.version())
+        self.feeds().iter().filter_map(|feed| feed.image()).max_by_key(|image| image.end_offset())
     }
 }
 
@@ -61,7 +61,7 @@ impl Host for NodeHost {
         let requester = Requester { principal: &caller.principal, host: caller.peer };
         match authorizer.decide(&image.clients().acls, requester, operation, resource, name) {
             // Until the metadata is loaded, the absence of an ACL proves nothing.
-            Verdict::DefaultAllow => image.version() > 0,
+            Verdict::DefaultAllow => image.end_offset() > 0,
             verdict => verdict.allows(),
         }
     }

@@ -24,7 +24,7 @@ impl View {
     /// Whether to show an image. A node that has yet to find its cluster would report to monitors that all brokers are
     /// gone.
     pub(super) fn should_show(&self, image: &MetadataImage) -> bool {
-        !image.has_peers() || self.image.version() > 0 || (image.version() > 0 && image.controller_id().is_some())
+        !image.has_peers() || self.image.end_offset() > 0 || (image.end_offset() > 0 && image.controller_id().is_some())
     }
 
     pub(super) fn cluster(&mut self, image: Arc<MetadataImage>) -> Cluster {
@@ -52,7 +52,7 @@ impl View {
             Some((name.parse().ok(), public(values)))
         };
         Cluster {
-            version: image.version(),
+            version: image.end_offset(),
             id: image.cluster_id().or(settings.cluster_id.as_deref()).map(str::to_owned),
             mode,
             controller,

@@ -86,7 +86,7 @@ pub(crate) fn start(
         let image = metadata_log::read_at_rest(&io, data, empty).await?;
         assert_eq!(
             iter_batches(&found.log).flatten().last().map_or(found.log_start, |it| it.next_offset()),
-            image.version()
+            image.end_offset()
         );
         Ok::<_, Box<dyn Error>>((ours, image))
     });

@@ -226,7 +226,7 @@ fn run_once(world: &SimWorld, retention_bytes: u64) -> Option<()> {
         log.run(DiskOp::Flush).await?;
 
         let image = replay.finish()?;
-        let id = OffsetAndEpoch { offset: image.version(), epoch: image.quorum().epoch };
+        let id = OffsetAndEpoch { offset: image.end_offset(), epoch: image.quorum().epoch };
         Ok::<_, Box<dyn Error>>(log.store_snapshot(id, snapshot::encode(&image)).await?)
     });
     ran.map(|ran| ran.expect("nothing fails"))

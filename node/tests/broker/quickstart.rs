@@ -268,7 +268,7 @@ fn a_lost_member_file_is_restored() {
 fn the_metadata_log_is_read_again_only_if_it_has_changed() {
     let node = Node::served();
     let earlier = stopped::inspect(&node.data).unwrap();
-    let version = earlier.image(Default::default()).unwrap().version();
+    let version = earlier.image(Default::default()).unwrap().end_offset();
     let same = stopped::reinspect(&node.data, Some(earlier)).unwrap();
     assert!(same.restored().is_some(), "it is still decoded");
 

@@ -249,7 +249,7 @@ impl Actor {
             self.starts = self.scene.node(to).starts;
             self.link = self.connect(to).map(|peer| (to, Link::new(peer, self.client_id)));
         }
-        self.was_current = self.scene.node(to).version() >= self.scene.image().version();
+        self.was_current = self.scene.node(to).version() >= self.scene.image().end_offset();
 
         let (_, link) = self.link.as_mut()?;
         if let Some((to_node, to_client)) = self.scene.stall.take() {

@@ -184,7 +184,7 @@ impl Node {
 
     /// The lowest metadata version among its shards.
     pub(crate) fn version(&self) -> i64 {
-        self.process.iter().flat_map(Process::brokers).map(|broker| broker.image().version()).min().unwrap_or(-1)
+        self.process.iter().flat_map(Process::brokers).map(|broker| broker.image().end_offset()).min().unwrap_or(-1)
     }
 
     pub(crate) fn lacks_start(&self, key: PartitionKey) -> bool {

@@ -194,10 +194,11 @@ async fn follow(me: &mut Actor, first: usize, shared: &Shared) -> Checked {
     if is_denied {
         refusal::deny(me, first).await?;
     }
-    let before = image(&scene, second).map(|image| image.version());
+    let before = image(&scene, second).map(|image| image.end_offset());
     set(me, second, &[(ROLE, "promoting")], |_| true).await?;
     me.wait_for(WAIT_TIMEOUT_MS, "the promotion is not decided", |scene| {
-        image(scene, second).is_some_and(|it| Some(it.version()) > before && it.region_role() != RegionRole::Promoting)
+        image(scene, second)
+            .is_some_and(|it| Some(it.end_offset()) > before && it.region_role() != RegionRole::Promoting)
     })
     .await?;
     ensure!(
@@ -379,7 +380,10 @@ fn change_wan_links(scene: &Scene, change: impl Fn(&mut engine::io::sim::SimLink
 
 /// The newest metadata that a node of the region acts on.
 fn image(scene: &Scene, region: usize) -> Option<Arc<MetadataImage>> {
-    ids(scene, region).into_iter().filter_map(|id| scene.node(id).image().cloned()).max_by_key(|image| image.version())
+    ids(scene, region)
+        .into_iter()
+        .filter_map(|id| scene.node(id).image().cloned())
+        .max_by_key(|image| image.end_offset())
 }
 
 fn role(scene: &Scene, region: usize) -> Option<RegionRole> {
@@ -437,7 +441,7 @@ async fn wait_through_faults(me: &mut Actor, check: impl Fn(&Scene) -> Checked) 
 fn check_healthy(scene: &Scene, region: usize) -> Checked {
     let newest = image(scene, region).unwrap_or_default();
     for id in ids(scene, region) {
-        ensure!(newest.is_active(id) && scene.node(id).version() == newest.version(), "node {id} does not serve");
+        ensure!(newest.is_active(id) && scene.node(id).version() == newest.end_offset(), "node {id} does not serve");
     }
     Ok(())
 }

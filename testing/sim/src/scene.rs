@@ -223,7 +223,7 @@ impl Scene {
             let is_member = self.plan.is_single() || image.is_active(id);
             ensure!(phase == Some(Phase::Serving) && is_member, "node {id} does not serve, in {phase:?}");
             ensure!(node.process.as_ref().is_none_or(|it| !it.is_stop_requested()), "node {id} is about to stop");
-            ensure!(node.version() == image.version(), "node {id} has old metadata");
+            ensure!(node.version() == image.end_offset(), "node {id} has old metadata");
             let is_skewed = node.image().is_some_and(|own| own.health().suffers(Sickness::ClockSkew));
             ensure!(!is_skewed, "the clock of node {id} is skewed");
             let votes = self.plan.is_single() || image.quorum().voters().contains(&(id, node.directories[0]));

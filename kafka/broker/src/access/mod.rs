@@ -85,7 +85,7 @@ impl<'a> Access<'a> {
         };
         let verdict = match authorizer.decide(&self.image.clients().acls, self.requester(), operation, resource, name) {
             // Until the metadata is loaded, the absence of an ACL proves nothing.
-            Verdict::DefaultAllow if self.image.version() == 0 => Verdict::DefaultDeny,
+            Verdict::DefaultAllow if self.image.end_offset() == 0 => Verdict::DefaultDeny,
             verdict => verdict,
         };
         if let Some((audit, now_ms)) = self.audit {

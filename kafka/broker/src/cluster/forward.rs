@@ -178,14 +178,14 @@ impl<C: Chunk> Forwards<C> {
     }
 
     /// Whether this node was formatted with users, and the metadata has never been seen with one.
-    pub(crate) fn lacks_first_users(&self, image: &MetadataImage) -> bool {
+    pub(crate) fn lacks_bootstrap_users(&self, image: &MetadataImage) -> bool {
         let has_some = !image.settings().security.first_users.is_empty() && self.first_users_ms != u64::MAX;
         has_some && image.clients().credentials.is_empty()
     }
 
     /// Once the metadata has had a user, the first users are never sent again.
     pub(crate) fn follow_users(&mut self, image: &MetadataImage) {
-        if !self.lacks_first_users(image) {
+        if !self.lacks_bootstrap_users(image) {
             self.first_users_ms = u64::MAX;
         }
     }

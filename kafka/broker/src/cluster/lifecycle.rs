@@ -399,7 +399,7 @@ fn always_compares_logs(image: &MetadataImage, voters: &VoterSet) -> bool {
         controller.is_some_and(|controller| controller.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))
     };
     image.has_elr()
-        && image.brokers().into_iter().all(|id| image.sends_reports(id))
+        && image.brokers().into_iter().all(|id| image.sends_replica_reports(id))
         && voters.iter().all(|voter| compares(voter.key.id))
 }
 

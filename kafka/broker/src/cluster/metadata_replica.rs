@@ -36,14 +36,14 @@ pub(crate) struct MetadataReplica {
     replay: Replay,
     pub(crate) origin: LogOrigin,
     /// On a controller, the metadata at the end of the log that it started with, if that has an unfinished recovery.
-    pub(crate) recovered: Option<MetadataImage>,
+    pub(crate) image_with_recovery: Option<MetadataImage>,
     /// The batches that are not applied to the image yet, each with its end offset.
     unapplied: VecDeque<(i64, Vec<u8>)>,
     /// The image that the controller has already computed for the unapplied batches. Once they are committed, it is
     /// used instead of replaying them.
-    pub(crate) planned: Option<MetadataImage>,
+    pub(crate) planned_image: Option<MetadataImage>,
     /// The part of the leader's snapshot that has been fetched so far.
-    incoming: Vec<u8>,
+    incoming_snapshot: Vec<u8>,
     /// The newest snapshot here, with its size.
     snapshot: (OffsetAndEpoch, usize),
     bytes_since_snapshot: usize,
@@ -53,7 +53,7 @@ pub(crate) struct MetadataReplica {
     /// The bytes of changes between that snapshot and the newest.
     bytes_since_deleted: usize,
     /// The deleted topics that the snapshot of the previous run lists, and when to forget them.
-    inherited: Option<(Arc<BTreeSet<Uuid>>, u64)>,
+    inherited_deletions: Option<(Arc<BTreeSet<Uuid>>, u64)>,
     /// A snapshot is due at once, to replace the log before it.
     wants_replacement: bool,
     /// That snapshot, while it is being stored.
@@ -103,16 +103,16 @@ impl MetadataReplica {
             quorum,
             replay,
             origin: LogOrigin::default(),
-            recovered,
+            image_with_recovery: recovered,
             unapplied: VecDeque::new(),
-            planned: None,
-            incoming: Vec::new(),
+            planned_image: None,
+            incoming_snapshot: Vec::new(),
             snapshot,
             bytes_since_snapshot: 0,
             bytes_between_snapshots: MetadataLogSizes::of(settings).bytes_between_snapshots,
             deleted: Arc::default(),
             bytes_since_deleted: 0,
-            inherited,
+            inherited_deletions: inherited,
             wants_replacement: false,
             replacement: None,
         };
@@ -162,12 +162,12 @@ impl MetadataReplica {
             Effect::Disk(DiskOp::Truncate(offset)) => self.unapplied.retain(|(end, _)| end <= offset),
             Effect::Disk(DiskOp::Reset(_)) => self.unapplied.clear(),
             Effect::Disk(DiskOp::WriteSnapshot { position, bytes }) => {
-                self.incoming.truncate(*position as usize);
-                self.incoming.extend(bytes);
+                self.incoming_snapshot.truncate(*position as usize);
+                self.incoming_snapshot.extend(bytes);
             }
-            Effect::Leader(_) => self.planned = None,
+            Effect::Leader(_) => self.planned_image = None,
             Effect::Committed(offset) => {
-                if let Some(planned) = self.planned.take_if(|it| it.version() <= *offset) {
+                if let Some(planned) = self.planned_image.take_if(|it| it.end_offset() <= *offset) {
                     self.adopt_planned_image(planned)?;
                 }
                 while let Some((_, batch)) = self.unapplied.pop_front_if(|(end, _)| *end <= *offset) {
@@ -183,7 +183,7 @@ impl MetadataReplica {
             }
             Effect::LoadSnapshot(id) => {
                 marks::reached!("quorum: a node took its leader's snapshot");
-                let bytes = std::mem::take(&mut self.incoming);
+                let bytes = std::mem::take(&mut self.incoming_snapshot);
                 self.replay = Replay::new(empty_image(self.image().settings()));
                 self.replay.restore(id.offset, &bytes)?;
                 self.origin = LogOrigin::new(snapshot::origin(&bytes));
@@ -203,7 +203,7 @@ impl MetadataReplica {
             return Ok(());
         }
         if cfg!(debug_assertions) {
-            let mut batches = self.unapplied.iter().take_while(|(end, _)| *end <= planned.version());
+            let mut batches = self.unapplied.iter().take_while(|(end, _)| *end <= planned.end_offset());
             batches.try_for_each(|(_, batch)| self.replay.batches(batch).map(drop))?;
             assert_eq!(self.image(), &planned, "the controller's image differs from a replay of its records");
         }
@@ -215,7 +215,7 @@ impl MetadataReplica {
         // The log's origin is the identity that tells it from the log of another cluster with the same cluster id. A
         // standalone node's log gets that identity only once a controller address is configured.
         if self.image().settings().cluster().has_quorum_address() {
-            iter_batches(batches).flatten().for_each(|batch| self.origin.note(&batch));
+            iter_batches(batches).flatten().for_each(|batch| self.origin.observe_batch(&batch));
         }
         let new = iter_batches(batches).flatten().filter(|batch| batch.next_offset() > self.replay.next_offset());
         self.unapplied.extend(new.map(|batch| (batch.next_offset(), batch.bytes().to_vec())));
@@ -239,9 +239,10 @@ impl MetadataReplica {
         if !(is_due || self.wants_replacement) || self.is_in_transaction() || !self.replay.is_understood() {
             return None;
         }
-        let version = self.image().version();
-        let newest = Some(self.snapshot.0).filter(|id| id.offset == version && version > 0 && self.wants_replacement);
-        let id = newest.or_else(|| Some(self.quorum.snapshot_header(version, 0)?.0))?;
+        let end_offset = self.image().end_offset();
+        let newest =
+            Some(self.snapshot.0).filter(|id| id.offset == end_offset && end_offset > 0 && self.wants_replacement);
+        let id = newest.or_else(|| Some(self.quorum.snapshot_header(end_offset, 0)?.0))?;
         if std::mem::take(&mut self.wants_replacement) {
             self.replacement = Some(id);
         }
@@ -261,11 +262,11 @@ impl MetadataReplica {
     /// Forgets the topics that earlier runs deleted, once startup has had time to remove their directories. Otherwise the
     /// snapshots of a node that restarts more often than it takes two of them would list every topic that it ever deleted.
     pub(crate) fn forget_inherited_deletions(&mut self, now: Now) {
-        let Some((ids, due_ms)) = self.inherited.take() else { return };
+        let Some((ids, due_ms)) = self.inherited_deletions.take() else { return };
         if !self.is_every_log_dir_online() {
-            self.inherited = Some((ids, now.mono_ms + DELETION_MS));
+            self.inherited_deletions = Some((ids, now.mono_ms + DELETION_MS));
         } else if now.mono_ms < due_ms {
-            self.inherited = Some((ids, due_ms));
+            self.inherited_deletions = Some((ids, due_ms));
         } else {
             self.replay.forget_deleted(&ids);
         }
@@ -280,7 +281,8 @@ impl MetadataReplica {
 
     /// A snapshot that lets the next startup skip the replay, unless the newest one already does.
     pub(crate) fn last_snapshot(&self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
-        let (id, _) = self.quorum.snapshot_header(self.image().version(), 0).filter(|_| !self.is_in_transaction())?;
+        let (id, _) =
+            self.quorum.snapshot_header(self.image().end_offset(), 0).filter(|_| !self.is_in_transaction())?;
         (id > self.snapshot.0 && self.replay.is_understood()).then(|| (id, self.encode(self.image())))
     }
 

@@ -30,7 +30,7 @@ const UNABLE_MS: u64 = 15_000;
 const FIXED_BYTES: usize = 9;
 
 /// Calling order: [`Search::handle_fetch`] and [`Search::handle_chunk`] until [`Search::is_over`]. Each complete
-/// snapshot is followed by [`Search::adopt`] or [`Search::pass_over`].
+/// snapshot is followed by [`Search::adopt`] or [`Search::skip_node`].
 #[derive(Debug)]
 pub(crate) struct Search {
     pub(crate) recovery: Recovery,
@@ -94,7 +94,7 @@ impl Search {
         let asked_ms = asked_ms.unwrap_or(now_ms);
         if now_ms > asked_ms + UNABLE_MS {
             tracing::warn!("node {node} has newer metadata and does not send it, which needs release 0.4 or later");
-            self.pass_over(node);
+            self.skip_node(node);
             return false;
         }
         self.heard.insert(node, Heard { end, last_ms: now_ms, asked_ms });
@@ -126,7 +126,7 @@ impl Search {
         (self.recovery, self.awaited) = (recovery, awaited);
     }
 
-    pub(crate) fn pass_over(&mut self, node: i32) {
+    pub(crate) fn skip_node(&mut self, node: i32) {
         self.passed_over.insert(node);
     }
 

@@ -44,7 +44,7 @@ impl LogOrigin {
     }
 
     /// Takes the next batch of the log.
-    pub(crate) fn note(&mut self, batch: &BatchView<'_>) {
+    pub(crate) fn observe_batch(&mut self, batch: &BatchView<'_>) {
         if batch.base_offset() == 0 {
             *self = LogOrigin { id: None, first_crc: Some(batch.crc()) };
         } else if !batch.is_control() {
@@ -155,16 +155,16 @@ mod tests {
     #[test]
     fn the_first_batch_is_the_origin_only_once_records_follow_it() {
         let mut origin = LogOrigin::default();
-        let mut note = |offset: i64, time_ms: i64, is_control: bool| {
+        let mut observe = |offset: i64, time_ms: i64, is_control: bool| {
             let builder = BatchBuilder::new().position(offset, 1);
             let mut builder = if is_control { builder.control() } else { builder };
             builder.append(time_ms, None, None, &[]);
-            origin.note(&BatchView::parse(&builder.build()).unwrap().0);
+            origin.observe_batch(&BatchView::parse(&builder.build()).unwrap().0);
             origin.id
         };
-        assert_eq!([note(0, 1, true), note(1, 2, true)], [None; 2]);
-        let first = note(2, 3, false);
-        assert_eq!(note(0, 4, true), None);
-        assert!(first.is_some() && note(1, 3, false).is_some_and(|second| Some(second) != first));
+        assert_eq!([observe(0, 1, true), observe(1, 2, true)], [None; 2]);
+        let first = observe(2, 3, false);
+        assert_eq!(observe(0, 4, true), None);
+        assert!(first.is_some() && observe(1, 3, false).is_some_and(|second| Some(second) != first));
     }
 }

@@ -1,6 +1,7 @@
 //! Released methods and constants of the metadata and the controller.
 
 use crate::controller::Controller;
+use crate::metadata::quorum::QuorumState;
 use crate::metadata::{CoordinatorType, MetadataImage, PartitionImage};
 
 impl Controller {
@@ -33,7 +34,23 @@ impl CoordinatorType {
     }
 }
 
+impl QuorumState {
+    /// An alias of [`Self::last_election_voters`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `last_election_voters`")]
+    pub fn electorate(&self) -> &[i32] {
+        self.last_election_voters()
+    }
+}
+
 impl MetadataImage {
+    /// An alias of [`Self::end_offset`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `end_offset`")]
+    pub fn version(&self) -> i64 {
+        self.end_offset()
+    }
+
     /// An alias of [`Self::is_unfenced`].
     #[doc(hidden)]
     #[deprecated(note = "use `is_unfenced`")]

@@ -32,7 +32,7 @@ const ADDRESS_CHARS_MAX: usize = 263;
 
 /// The registrations that the active controller has recently rejected, by incarnation id.
 #[derive(Debug, Default)]
-pub(crate) struct Attempts(BTreeMap<Uuid, Attempt>);
+pub(crate) struct RejectedRegistrations(BTreeMap<Uuid, Attempt>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Attempt {
@@ -43,7 +43,7 @@ struct Attempt {
     has_warned: bool,
 }
 
-impl Attempts {
+impl RejectedRegistrations {
     /// Refuses a registration while another process has the broker's session, and a known duplicate also afterwards.
     pub(crate) fn check(
         &mut self,

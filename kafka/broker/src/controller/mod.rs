@@ -93,7 +93,7 @@ pub struct Controller {
     /// The heartbeat sessions of a cluster's brokers.
     pub sessions: Sessions,
     pub(crate) replica_log_reports: compare::LogReports,
-    pub(crate) rejected_registrations: duplicates::Attempts,
+    pub(crate) rejected_registrations: duplicates::RejectedRegistrations,
     pub(crate) generations: generations::GenerationReports,
     pub(crate) balancer: balancer::Balancer,
     random: Random,
@@ -120,7 +120,7 @@ impl Controller {
         Self {
             sessions: Sessions::default(),
             replica_log_reports: compare::LogReports::default(),
-            rejected_registrations: duplicates::Attempts::default(),
+            rejected_registrations: duplicates::RejectedRegistrations::default(),
             generations: generations::GenerationReports::default(),
             balancer: balancer::Balancer::default(),
             random: Random::new(seed),
@@ -151,7 +151,7 @@ impl Controller {
     pub fn adopt_committed_image(&mut self, committed: &MetadataImage) {
         // An image at the same offset is adopted too, because only the image that is built from the log forgets the ids
         // of deleted topics.
-        if self.in_flight.is_empty() && committed.version() >= self.committed.version() {
+        if self.in_flight.is_empty() && committed.end_offset() >= self.committed.end_offset() {
             self.committed = Arc::new(committed.clone());
             self.newest = Arc::clone(&self.committed);
         }
@@ -228,7 +228,7 @@ impl Controller {
             Ok(()) => {
                 // A change is done only once every shard has applied it, so that its client sees it on any connection.
                 for staged in self.in_flight.drain(..=last) {
-                    self.published.push_back((staged.image.version(), staged.ticket));
+                    self.published.push_back((staged.image.end_offset(), staged.ticket));
                     self.unclean_elections += staged.unclean_elections;
                     self.committed = staged.image;
                 }
@@ -273,7 +273,7 @@ impl Controller {
 /// assigns.
 fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
     assert!(!records.is_empty(), "a staged change has records");
-    let empty = || BatchBuilder::new().position(image.version(), image.quorum().epoch);
+    let empty = || BatchBuilder::new().position(image.end_offset(), image.quorum().epoch);
     let (mut bytes, mut builder, level) = (Vec::new(), empty(), image.metadata_version());
     for record in records {
         if builder.plain_size_bytes() > limits::BATCH_BYTES {

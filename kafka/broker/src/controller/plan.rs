@@ -176,7 +176,7 @@ impl Plan {
 
     /// The offset that the next record will have.
     pub(super) fn next_offset(&self) -> i64 {
-        self.image.version() + self.records.len() as i64
+        self.image.end_offset() + self.records.len() as i64
     }
 
     /// The records, and the image that they lead to; `None` without records.
@@ -186,7 +186,7 @@ impl Plan {
             return None;
         }
         let count = i64::try_from(self.records.len()).unwrap_or(i64::MAX);
-        self.image.advance(self.image.version() + count);
+        self.image.advance(self.image.end_offset() + count);
         Some((self.records, self.image))
     }
 

@@ -83,7 +83,7 @@ pub(crate) fn adopt(
     replay.batches(&catch_up(replay.image(), own, end))?;
 
     let image = replay.finish()?;
-    let id = OffsetAndEpoch { epoch: end.epoch, offset: image.version() };
+    let id = OffsetAndEpoch { epoch: end.epoch, offset: image.end_offset() };
     let now = raft::Now { mono_ms: now.mono_ms, wall_ms: now.wall_ms };
     let bytes = snapshot::encode_with_origin(&image, snapshot::origin(snapshot));
     Ok(quorum.replace_log(now, id, bytes)?.then_some((image, recovery)))

@@ -40,7 +40,7 @@ pub(super) fn settle(controller: &mut Controller, shards: u16) -> (Vec<Completed
                 controller.appended(ticket, Ok(()));
             }
             ControllerOutput::Publish(image) => {
-                (0..shards).for_each(|shard| controller.applied(ShardId(shard), image.version()))
+                (0..shards).for_each(|shard| controller.applied(ShardId(shard), image.end_offset()))
             }
             ControllerOutput::Done { ticket, result } => done.push((ticket, result)),
         }
@@ -87,9 +87,9 @@ fn a_change_is_done_once_durable_and_applied_on_every_shard() {
     controller.appended(ticket, Ok(()));
     let Some(ControllerOutput::Publish(image)) = controller.poll() else { panic!("then published") };
     assert_eq!(image.topic("t").expect("there").partitions.len(), 3);
-    controller.applied(ShardId(0), image.version());
+    controller.applied(ShardId(0), image.end_offset());
     assert_eq!(controller.poll(), None, "shard 1 is missing");
-    controller.applied(ShardId(1), image.version());
+    controller.applied(ShardId(1), image.end_offset());
     assert_eq!(controller.poll(), Some(ControllerOutput::Done { ticket, result: Ok(()) }));
 }
 
@@ -139,7 +139,7 @@ fn replay_builds_the_same_image_with_and_without_a_snapshot() {
     let mut log = settle(&mut controller, 1).1;
     stage(&mut controller, &counted("a", Some(2), None));
     log.extend(settle(&mut controller, 1).1);
-    let middle = (controller.newest().version(), snapshot::encode(controller.newest()));
+    let middle = (controller.newest().end_offset(), snapshot::encode(controller.newest()));
     let mut plan = controller.plan();
     let topic = Arc::clone(plan.image().topic("a").expect("there"));
     plan.delete_topic(&topic).expect("not internal");

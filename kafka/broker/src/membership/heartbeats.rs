@@ -126,7 +126,10 @@ impl Membership {
         }
 
         // The controller registration is retried until it appears in the metadata.
-        if is_ready && !self.sender_checks.is_rejected && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
+        if is_ready
+            && !self.sender_checks.is_rejected_as_duplicate
+            && self.register_ms.is_some_and(|ms| timer.is_due(ms))
+        {
             self.register_ms = lifecycle.controller_registration(image, cluster).map(|call| {
                 cx.links.call(
                     to,
@@ -159,7 +162,7 @@ impl Membership {
     ) -> Result<Option<Arc<MetadataImage>>, String> {
         let is_first = cx.image.cluster_id().is_none();
         let (committed, controller) = (self.replica.image(), self.replica.controller());
-        if committed.version() == cx.image.version()
+        if committed.end_offset() == cx.image.end_offset()
             && controller.as_ref().map(|(_, at)| at) == cx.image.controller_address()
             && (is_first || health == cx.image.health())
         {
@@ -180,7 +183,7 @@ impl Membership {
         if is_first && !(if cluster.is_broker { self.lifecycle.epoch.is_some() } else { is_current }) {
             return Ok(None);
         }
-        let image = Arc::new(committed.under(controller, health.clone()));
+        let image = Arc::new(committed.with_controller_and_health(controller, health.clone()));
 
         // Auto-join does not add a voter again that was removed. The exceptions are a node whose disk was replaced, and
         // a node that is no longer decommissioned.
@@ -274,7 +277,9 @@ fn lists_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
 /// then keeps the controller from electing partition leaders by comparing logs. A cluster that was migrated from Kafka
 /// keeps the feature levels that it had.
 fn lacks_log_comparison(image: &MetadataImage) -> bool {
-    !image.has_elr() && image.brokers().len() > 1 && image.brokers().into_iter().all(|id| image.sends_reports(id))
+    !image.has_elr()
+        && image.brokers().len() > 1
+        && image.brokers().into_iter().all(|id| image.sends_replica_reports(id))
 }
 
 /// Logs the brokers that were fenced or unfenced, and the new voters.

@@ -96,7 +96,7 @@ pub(crate) struct Membership {
     /// A write to the metadata log found the disk full, and no probe has found free space since.
     is_log_full: bool,
     /// When the next preferred leader election is due.
-    rebalance_ms: u64,
+    next_preferred_election_ms: u64,
     /// The offset up to which each shard has applied the metadata log.
     applied: Vec<i64>,
     /// The controller to which heartbeats are sent.
@@ -143,7 +143,7 @@ impl Membership {
             uncommitted: None,
             log_failure: None,
             is_log_full: false,
-            rebalance_ms: 0,
+            next_preferred_election_ms: 0,
             applied: vec![0; usize::from(shards)],
             controller: None,
             register_ms: Some(0),

@@ -111,7 +111,7 @@ impl Membership {
     /// Chooses the brokers to probe after a metadata change. Kafka brokers and older releases do not take part.
     pub(crate) fn choose_neighbours(&mut self, cx: &mut Context<'_>) {
         let image = cx.image;
-        let ring = image.brokers().into_iter().filter(|id| image.is_active(*id) && image.sends_reports(*id));
+        let ring = image.brokers().into_iter().filter(|id| image.is_active(*id) && image.sends_replica_reports(*id));
         let ring: Vec<Peer> = ring.map(|id| (id, image.broker_epoch(id))).collect();
         if self.neighbours.follow(cx.settings.node_id, &ring, cx.now.mono_ms) {
             cx.links.disconnect(&|_, channel| channel == Channel::Probes);

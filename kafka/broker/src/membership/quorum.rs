@@ -129,7 +129,7 @@ impl Membership {
     /// Appends a controller change to the log. If the quorum does not accept all of it, this node resigns, and the next
     /// controller starts from what the log has.
     pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8], from: &Controller) {
-        let (applied, next) = (self.replica.image().version(), from.newest());
+        let (applied, next) = (self.replica.image().end_offset(), from.newest());
         let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
         let is_only_change = quorum.log_end().offset == applied && from.last_unfinished() == Some(ticket);
         match iter_batches(batches)
@@ -140,8 +140,8 @@ impl Membership {
                 self.uncommitted = Some((ticket, Offset(end)));
                 // Reuse the controller's image at the commit, instead of replaying the records. Startup and topic
                 // creation would otherwise wait for a second pass over every partition.
-                if is_only_change && end == next.version() && !next.has_peers() {
-                    self.replica.planned = Some(MetadataImage::clone(next));
+                if is_only_change && end == next.end_offset() && !next.has_peers() {
+                    self.replica.planned_image = Some(MetadataImage::clone(next));
                 }
             }
             // The leadership is already lost, and the `Leader` event that follows replaces the controller.
@@ -201,12 +201,12 @@ impl Membership {
         controller.rejected_registrations.expire(&mut plan, timer.now_ms);
         timer.wake_at(controller.sessions.deadline_ms());
         if let Some(ms) = plan.image().leader_rebalance_ms(cluster.rebalance_interval_ms)
-            && timer.is_due(self.rebalance_ms)
+            && timer.is_due(self.next_preferred_election_ms)
             && !plan.rebalance_leaders()
         {
-            self.rebalance_ms = timer.after(ms);
+            self.next_preferred_election_ms = timer.after(ms);
         }
-        self.record_rejected_nodes(&mut plan);
+        self.record_nodes_ahead_of_recovery(&mut plan);
         if should_upgrade_kraft_version(&self.replica.quorum, plan.image()) {
             // The upgrade is rejected until all voters have reported their directory ids.
             let _ = self.replica.quorum.upgrade_kraft_version(now.into());
@@ -369,7 +369,7 @@ impl Membership {
         plan.register_only_broker(self.lifecycle.incarnation);
         plan.activate();
         controller.stage(plan);
-        self.rebalance_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));
+        self.next_preferred_election_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));
         Some(controller)
     }
 }

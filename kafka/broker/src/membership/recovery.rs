@@ -34,8 +34,8 @@ pub(super) struct Recovering {
     /// The recovery record at the end of the log, and that end offset. A new leader serves fetches before it has
     /// applied the record, and uses this until then.
     logged: Option<(Recovery, i64)>,
-    /// Whether each node's latest fetch was rejected, since the last call of `record_rejected_nodes`.
-    refusals: BTreeMap<i32, bool>,
+    /// Whether each node's latest fetch was rejected, since the last call of `record_nodes_ahead_of_recovery`.
+    is_ahead_by_node: BTreeMap<i32, bool>,
     /// The nodes that the last warning asked the operator to start, and when the warning is repeated.
     warned: (Vec<i32>, u64),
 }
@@ -43,19 +43,19 @@ pub(super) struct Recovering {
 impl Membership {
     /// Resumes the recovery that was in the log at startup, if any.
     pub(crate) fn resume_recovery(&mut self, now: Now) {
-        let Some(image) = self.replica.recovered.take() else { return };
+        let Some(image) = self.replica.image_with_recovery.take() else { return };
         let (Some(recovery), local_id) = (image.recovery(), image.settings().node_id) else { return };
         if recovery::is_before_election(&image, local_id) {
             self.recovering.search =
                 Some((Search::new(recovery.clone(), recovery.awaited(&image, local_id), now.mono_ms), image.clone()));
         }
-        self.recovering.logged = Some((recovery, image.version()));
+        self.recovering.logged = Some((recovery, image.end_offset()));
     }
 
     /// Another node knows that the log is committed up to `end`. If the survivor lacks those records although its log
     /// ends later, it was restored from a backup and has been the leader since. The other node's log then takes
     /// precedence.
-    pub(super) fn note_committed_elsewhere(&mut self, end: OffsetAndEpoch) {
+    pub(super) fn observe_committed_end_in_recovery(&mut self, end: OffsetAndEpoch) {
         let Some((Search { recovery, .. }, _)) = &mut self.recovering.search else { return };
         if end <= recovery.included
             && recovery.included.epoch.saturating_sub(end.epoch) < EPOCHS_APART
@@ -101,10 +101,10 @@ impl Membership {
         }
 
         let is_newer = match &self.recovering.logged {
-            Some((recovery, offset)) if image.version() < *offset => recovery.lacks(end),
+            Some((recovery, offset)) if image.end_offset() < *offset => recovery.lacks(end),
             _ => image.recovery()?.lacks(end),
         };
-        self.recovering.refusals.insert(node, is_newer);
+        self.recovering.is_ahead_by_node.insert(node, is_newer);
         is_newer.then_some(NEWER_METADATA_REJECTED)
     }
 
@@ -131,12 +131,12 @@ impl Membership {
                     end.epoch
                 );
                 search.adopt(recovery.clone(), recovery.awaited(&image, local_id));
-                self.recovering.logged = Some((recovery, image.version()));
+                self.recovering.logged = Some((recovery, image.end_offset()));
                 *own = image;
             }
             Err(error) => {
                 tracing::error!("node {node} has newer metadata, which this node cannot use: {error}");
-                search.pass_over(node);
+                search.skip_node(node);
             }
         }
         true
@@ -168,12 +168,12 @@ impl Membership {
     }
 
     /// Records the rejected nodes in the metadata, so that every broker can report them.
-    pub(super) fn record_rejected_nodes(&mut self, plan: &mut Plan) {
-        let refusals = std::mem::take(&mut self.recovering.refusals);
+    pub(super) fn record_nodes_ahead_of_recovery(&mut self, plan: &mut Plan) {
+        let is_ahead_by_node = std::mem::take(&mut self.recovering.is_ahead_by_node);
         let Some(old) = plan.image().recovery() else { return };
         let mut new = old.clone();
-        for (node, is_refused) in refusals {
-            if !is_refused {
+        for (node, is_ahead) in is_ahead_by_node {
+            if !is_ahead {
                 new.refused.remove(&node);
             } else if new.refused.insert(node) {
                 tracing::error!(

@@ -16,7 +16,7 @@
 use super::Membership;
 use crate::Chunk;
 use crate::cluster::provenance::{PROCESSES_MAX, SenderInfo};
-use crate::controller::duplicates::{self, Attempts};
+use crate::controller::duplicates::{self, RejectedRegistrations};
 use crate::controller::incumbents::{Fetch, FetchersByNodeId};
 use crate::controller::plan::Plan;
 use crate::io::Now;
@@ -59,7 +59,7 @@ pub(super) struct SenderChecks {
     /// The node that knows of the newest committed records that this one lacks.
     pub(super) most_advanced_node: Option<i32>,
     /// This process has been rejected because another running process has the same `node.id`.
-    pub(super) is_rejected: bool,
+    pub(super) is_rejected_as_duplicate: bool,
     /// The process that fetches under each node id, to detect duplicates. Used only while this node is the leader.
     pub(super) fetchers_by_node_id: FetchersByNodeId,
     /// The duplicates that have fetched since the controller's last periodic tasks, each with the processes that have
@@ -134,7 +134,7 @@ impl Membership {
         }
 
         // Learn what the sender knows to be committed before the quorum handles the request, which may be a vote.
-        self.note_committed_elsewhere(sender.committed);
+        self.observe_committed_end_in_recovery(sender.committed);
         let missing = self.replica.quorum.unfetched_committed_end();
         self.replica.quorum.learn_committed(now.into(), sender.committed);
         if self.replica.quorum.unfetched_committed_end() > missing {
@@ -263,11 +263,11 @@ impl Membership {
 
     /// Writes the detected processes with a duplicate node id to the metadata. The active controller never counts as a
     /// duplicate: if it was once rejected, the operator has since forced a recovery of the quorum on it.
-    pub(super) fn record_duplicates(&mut self, plan: &mut Plan, attempts: &mut Attempts, now_ms: u64) {
+    pub(super) fn record_duplicates(&mut self, plan: &mut Plan, rejected: &mut RejectedRegistrations, now_ms: u64) {
         for (duplicate, earlier) in std::mem::take(&mut self.sender_checks.detected_duplicates).into_values() {
-            attempts.reject(plan, duplicate, &earlier, now_ms);
+            rejected.reject(plan, duplicate, &earlier, now_ms);
         }
-        if self.sender_checks.is_rejected {
+        if self.sender_checks.is_rejected_as_duplicate {
             duplicates::readmit(plan, &Vec::from_iter(self.lifecycle.incarnation_ids()));
         }
     }
@@ -278,7 +278,7 @@ impl Membership {
         let (id, refused) = (image.settings().node_id, image.duplicates());
         let is_rejected = !refused.is_empty()
             && duplicates::is_rejected(image, id, &Vec::from_iter(self.lifecycle.incarnation_ids()));
-        if is_rejected && !self.sender_checks.is_rejected && !cluster.is_broker {
+        if is_rejected && !self.sender_checks.is_rejected_as_duplicate && !cluster.is_broker {
             tracing::error!(
                 "this log directory was refused as a duplicate of controller {id}, so this node does not vote; give each node a \
                  node.id of its own. To replace that controller with this node, stop it, and start this one with an empty log directory"
@@ -291,7 +291,7 @@ impl Membership {
         if !is_rejected && refused.iter().any(|it| Some(it.incarnation_id) == registered) {
             self.register_ms.get_or_insert(0);
         }
-        self.sender_checks.is_rejected = is_rejected;
+        self.sender_checks.is_rejected_as_duplicate = is_rejected;
         self.replica.quorum.abstain(now.into(), is_rejected);
     }
 }

@@ -88,7 +88,7 @@ impl MetadataImage {
     fn backup_nodes(&self) -> Vec<Node<'_>> {
         let mut voters = Vec::from_iter(self.quorum().voters().into_iter().map(|(id, _)| id));
         if voters.is_empty() {
-            voters.extend(self.quorum().electorate());
+            voters.extend(self.quorum().last_election_voters());
         }
 
         let members = self.members();

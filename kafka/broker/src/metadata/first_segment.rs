@@ -20,11 +20,11 @@ use std::collections::BTreeSet;
 pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
     let image = kafka.image();
     let (quorum, members) = (image.quorum(), image.members());
-    let voters = quorum.voters().into_iter().map(|(id, _)| id).chain(quorum.electorate().iter().copied());
+    let voters = quorum.voters().into_iter().map(|(id, _)| id).chain(quorum.last_election_voters().iter().copied());
     let registered = members.brokers.keys().chain(members.controllers.keys());
     let replicas = image.partitions().flat_map(|partition| &partition.replicas);
     let is_only_node = voters.chain(registered.chain(replicas).copied()).all(|id| id == node);
-    let is_known = image.version() == 0 || METADATA_VERSIONS.contains(&image.metadata_version());
+    let is_known = image.end_offset() == 0 || METADATA_VERSIONS.contains(&image.metadata_version());
     is_only_node && is_known && kafka.is_understood() && quorum.epoch < i32::MAX
 }
 
@@ -53,7 +53,7 @@ pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
 /// The feature levels of a log that has none, with `metadata.version` first.
 fn initial_levels(target: &MetadataImage) -> Vec<(&'static str, i16)> {
     let mut levels = FEATURES.to_vec();
-    if target.version() == 0 {
+    if target.end_offset() == 0 {
         levels.extend(record::GROUP_TYPE_FEATURES);
 
         // A new broker takes those that `format` chose, but such a log never has a `metadata.version` below the default.

@@ -119,7 +119,7 @@ impl TopicImage {
 /// The cluster metadata as of one offset of the metadata log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MetadataImage {
-    version: i64,
+    end_offset: i64,
     cluster_id: Option<Arc<str>>,
     settings: Arc<BrokerSettings>,
     /// Sorted by name, which pagination needs.
@@ -161,7 +161,7 @@ impl MetadataImage {
     /// An image without topics, as of the log's beginning.
     pub fn new(settings: Arc<BrokerSettings>) -> Self {
         Self {
-            version: 0,
+            end_offset: 0,
             cluster_id: None,
             node_name: settings.node_id.to_string().into(),
             settings,
@@ -184,8 +184,8 @@ impl MetadataImage {
     }
 
     /// Offset in the metadata log of the next record that is not yet part of this image.
-    pub fn version(&self) -> i64 {
-        self.version
+    pub fn end_offset(&self) -> i64 {
+        self.end_offset
     }
 
     /// The cluster's id; `None` before the log is replayed, and in a log that Kafka alone has written.

@@ -18,7 +18,7 @@ pub struct QuorumState {
     /// The newest record of them, as it came.
     voters: Vec<u8>,
     /// Who could vote when the last leader was elected, wherever the voters are written down.
-    electorate: Vec<i32>,
+    last_election_voters: Vec<i32>,
 }
 
 impl QuorumState {
@@ -34,7 +34,7 @@ impl QuorumState {
         let record = QuorumRecord::Voters(VotersRecord { version_: 0, voters: vec![voter] });
         #[expect(clippy::expect_used, reason = "version 0 has every field")]
         record.encode(&mut w).expect("it can be written");
-        Self { epoch: 0, version: 1, voters: w.into_bytes().unwrap_or_default(), electorate: vec![node] }
+        Self { epoch: 0, version: 1, voters: w.into_bytes().unwrap_or_default(), last_election_voters: vec![node] }
     }
 
     /// Ids and directories of the voters, where the log names them.
@@ -57,17 +57,17 @@ impl QuorumState {
     }
 
     /// Who could vote in the last election, as far as the log has it.
-    pub fn electorate(&self) -> &[i32] {
-        &self.electorate
+    pub fn last_election_voters(&self) -> &[i32] {
+        &self.last_election_voters
     }
 
     /// Takes note of a control record.
-    pub(super) fn note(&mut self, record: &QuorumRecord<'_>, value: &[u8]) {
+    pub(super) fn apply_control_record(&mut self, record: &QuorumRecord<'_>, value: &[u8]) {
         match record {
             QuorumRecord::KRaftVersion(record) => self.version = record.k_raft_version,
             QuorumRecord::Voters(_) => self.voters = value.to_vec(),
             QuorumRecord::LeaderChange(change) => {
-                self.electorate = change.voters.iter().map(|voter| voter.voter_id).collect();
+                self.last_election_voters = change.voters.iter().map(|voter| voter.voter_id).collect();
             }
             _ => {}
         }

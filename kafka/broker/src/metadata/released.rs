@@ -60,7 +60,7 @@ pub fn restore(mut image: MetadataImage, end: i64, snapshot: &[u8]) -> Result<Me
 pub fn replay(image: &mut MetadataImage, segment: &[u8]) -> Result<(), ReplayError> {
     let counts = |batch: &BatchView<'_>| batch.check_crc().is_ok() && batch.bytes() != fence(batch.base_offset());
     for batch in iter_batches(segment).map_while(Result::ok) {
-        let expected = image.version();
+        let expected = image.end_offset();
         if batch.next_offset() <= expected {
             continue;
         }

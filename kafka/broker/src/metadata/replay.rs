@@ -93,7 +93,7 @@ impl Replay {
 
     /// The offset that comes next.
     pub fn next_offset(&self) -> i64 {
-        self.image.version()
+        self.image.end_offset()
     }
 
     /// What the log comes to so far, without a transaction that is open and without records that are not known.
@@ -191,7 +191,7 @@ impl Replay {
             let malformed = |error| ReplayError::Record { offset, error };
             if batch.is_control() {
                 let control = QuorumRecord::decode(record.key.unwrap_or_default(), value).map_err(malformed)?;
-                self.both().for_each(|image| image.quorum_mut().note(&control, value));
+                self.both().for_each(|image| image.quorum_mut().apply_control_record(&control, value));
             } else {
                 let record = MetadataRecord::decode(value).map_err(malformed)?;
                 self.apply_record(offset, record).map_err(|error| ReplayError::Apply { offset, error })?;

@@ -79,8 +79,10 @@ impl Catalog {
 /// The primary's response. The caller has checked CLUSTER_ACTION, which permits replicating any topic.
 pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<'_>]) -> Vec<String> {
     let (access, known) = (access.unaudited(), Request::decode(request));
-    let mut lines =
-        vec![Line::Cluster(image.cluster_id().unwrap_or_default()).encode(), Line::Version(image.version()).encode()];
+    let mut lines = vec![
+        Line::Cluster(image.cluster_id().unwrap_or_default()).encode(),
+        Line::Version(image.end_offset()).encode(),
+    ];
     if !access.may_on_cluster(Operation::Describe) && !access.may(Operation::Describe, Resource::Group, "*") {
         lines.push(Line::Undescribed.encode());
     }
@@ -89,7 +91,7 @@ pub(crate) fn respond(image: &MetadataImage, access: Access<'_>, request: &[Str<
         let hidden = SHADOWS.iter().filter(|(_, name)| !access.may(Operation::Describe, Resource::Topic, name));
         lines.extend(hidden.map(|(_, name)| Line::Hidden(name).encode()));
     }
-    if known.as_ref().is_some_and(|known| known.version == image.version()) {
+    if known.as_ref().is_some_and(|known| known.version == image.end_offset()) {
         return lines;
     }
 

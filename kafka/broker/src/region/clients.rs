@@ -155,12 +155,13 @@ impl Region {
         let (sync, image) = (&mut self.duties.clients, cx.image);
         let Some(copy) = sync.copy.as_ref().filter(|_| !sync.is_unsupported) else { return };
         let role = image.region_role();
-        if !matches!(role, RegionRole::Follower | RegionRole::Cutting) || sync.compared_version == Some(image.version())
+        if !matches!(role, RegionRole::Follower | RegionRole::Cutting)
+            || sync.compared_version == Some(image.end_offset())
         {
             return;
         }
 
-        sync.compared_version = Some(image.version());
+        sync.compared_version = Some(image.end_offset());
 
         // The record of what was copied comes first, so that a crash leaves no copy unlisted.
         cx.change_region(role, |plan| {
@@ -183,8 +184,10 @@ pub(crate) fn respond(image: &MetadataImage, request: &[Str<'_>]) -> Vec<String>
     let mut scope = Scope::of(image);
     scope.kinds.retain(|kind| wanted.kinds.contains(kind));
 
-    let mut lines =
-        vec![Line::Cluster(image.cluster_id().unwrap_or_default()).encode(), Line::Version(image.version()).encode()];
+    let mut lines = vec![
+        Line::Cluster(image.cluster_id().unwrap_or_default()).encode(),
+        Line::Version(image.end_offset()).encode(),
+    ];
     lines.extend(scope.kinds.iter().map(|kind| Line::Kind(kind).encode()));
     lines.extend(
         scope.local.iter().filter(|_| !scope.kinds.is_empty()).map(|principal| Line::Local(principal).encode()),

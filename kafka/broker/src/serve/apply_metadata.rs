@@ -182,7 +182,7 @@ impl<S: Storage> Broker<S> {
     pub(super) fn apply_first_image(&mut self, image: Arc<MetadataImage>) {
         self.apply_image(image);
         self.effects.push_back(Effect::MetadataPublished);
-        self.cluster.shard_applied(self.shard, self.image.version());
+        self.cluster.shard_applied(self.shard, self.image.end_offset());
     }
 
     /// Assigns the image's new partitions to shards. Existing ones keep their owners.

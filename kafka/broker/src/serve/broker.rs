@@ -375,7 +375,7 @@ impl<S: Storage> Broker<S> {
         }
 
         if let Some((suspects, query)) = self.hanging_transactions.poll_query(self.now, &self.image) {
-            self.send_txn_operations(TxnCaller::Suspects(suspects), [query]);
+            self.send_txn_operations(TxnCaller::HangingCheck(suspects), [query]);
         }
 
         self.drive_share_state();

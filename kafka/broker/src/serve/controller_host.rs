@@ -244,7 +244,7 @@ impl<S: Storage> Broker<S> {
         if key == ApiKey::DeleteTopics
             && topic_deletions::is_backed_up(&self.image)
             && let Some(timeout_ms) =
-                k20_delete_topics::patience_ms(&newest, Access::new(&newest, &request.client, key), request)
+                k20_delete_topics::deletion_timeout_ms(&newest, Access::new(&newest, &request.client, key), request)
         {
             topic_deletions.push_deletion(controller, (request.clone(), planner), timeout_ms, self.now);
             self.drive_controller();
@@ -389,7 +389,7 @@ impl<S: Storage> Broker<S> {
                 ControllerOutput::Append { ticket, batch } => self.append_to_quorum(ticket, &batch),
                 // There is nothing to send: the shards get their images from the quorum's commits, as on every other
                 // node. So only acknowledge the image, by its metadata log offset.
-                ControllerOutput::Publish(image) => controller.applied(CONTROLLER, image.version()),
+                ControllerOutput::Publish(image) => controller.applied(CONTROLLER, image.end_offset()),
                 ControllerOutput::Done { ticket, result } => {
                     self.controller_host.uncommitted.handle_done(ticket, result);
                     for waiter in self.controller_host.take(|waiting| waiting.ticket == ticket) {

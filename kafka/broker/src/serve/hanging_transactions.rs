@@ -23,12 +23,12 @@ use std::sync::Arc;
 const RETRY_MS: u64 = 100;
 
 /// Open transactions, each with its partition and producer id.
-pub(super) type Suspects = Vec<(PartitionKey, i64, OpenTransaction)>;
+pub(super) type PossiblyHanging = Vec<(PartitionKey, i64, OpenTransaction)>;
 
 /// The transactions that were open at startup, and that no coordinator has claimed yet.
 #[derive(Debug, Default)]
 pub(super) struct HangingTransactions {
-    suspects: Suspects,
+    suspects: PossiblyHanging,
     /// When the coordinators are queried next, in monotonic milliseconds.
     due_ms: u64,
 }
@@ -47,12 +47,12 @@ impl HangingTransactions {
     }
 
     /// If a check is due, returns the suspects and the operation to send to all coordinators.
-    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnOperation)> {
+    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(PossiblyHanging, TxnOperation)> {
         if self.next_deadline()? > now.mono_ms {
             return None;
         }
         let producer_ids = self.suspects.iter().map(|(_, producer_id, _)| *producer_id).collect();
-        let filter = Filter { producer_ids, metadata_offset: image.version(), ..Filter::default() };
+        let filter = Filter { producer_ids, metadata_offset: image.end_offset(), ..Filter::default() };
         Some((std::mem::take(&mut self.suspects), TxnOperation::List(Arc::new(filter))))
     }
 
@@ -62,9 +62,9 @@ impl HangingTransactions {
         now: Now,
         partitions: &Partitions<impl Storage>,
         image: &MetadataImage,
-        mut suspects: Suspects,
+        mut suspects: PossiblyHanging,
         results: &[TxnResult],
-    ) -> Suspects {
+    ) -> PossiblyHanging {
         if partitions.has_peers || results.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
             return Vec::new();
         }

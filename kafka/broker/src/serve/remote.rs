@@ -23,7 +23,7 @@ impl<S: Storage> Broker<S> {
     /// The brokers that must share this node's bucket, or `None` if the metadata has not changed since the last call.
     #[doc(hidden)]
     pub fn poll_bucket_members(&mut self) -> Option<Members> {
-        let version = self.image.version();
+        let version = self.image.end_offset();
         if self.partitions.bucket.members_version.replace(version) == Some(version) {
             return None;
         }

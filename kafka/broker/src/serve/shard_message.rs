@@ -47,7 +47,7 @@ pub enum ShardMessage<C: Chunk> {
     /// Closes the connection of a request, in place of a response. The reason is logged.
     CloseConnection { origin: Origin, reason: String },
     /// The group coordinator must respond now to the held heartbeat of one of the sender's connections.
-    EndHeartbeatWait { conn: ConnId, ending: HoldEndReason },
+    EndHeartbeatHold { conn: ConnId, reason: HoldEndReason },
 
     /// A query for the receiver's group coordinator.
     GroupQuery { reply_to: ReplyTo, query: GroupQuery },
@@ -70,7 +70,7 @@ pub enum ShardMessage<C: Chunk> {
     /// Shard 0 publishes a newer metadata image.
     Image(Arc<MetadataImage>),
     /// The sender has applied the image with this version.
-    ImageApplied { version: i64 },
+    ImageApplied { end_offset: i64 },
     /// Asks shard 0 to request the creation of this topic, unless it exists.
     EnsureTopic { name: Arc<str> },
     /// Requests the internal topics of a streams group, or reports why they were not created.
@@ -109,7 +109,7 @@ impl<S: Storage> Broker<S> {
                 Ok(request) => self.serve_request(&request),
                 Err(error) => self.close_connection(origin, &error),
             },
-            ShardMessage::EndHeartbeatWait { conn, ending: reason } => {
+            ShardMessage::EndHeartbeatHold { conn, reason } => {
                 self.coordinators.groups.end_hold(self.now, from, conn, reason);
                 self.drain_groups();
             }
@@ -161,12 +161,12 @@ impl<S: Storage> Broker<S> {
             }
             ShardMessage::PreferredDir(preference) => self.log_dirs.set_preferred_dir(preference),
             ShardMessage::Image(image) => {
-                let version = image.version();
+                let end_offset = image.end_offset();
                 self.apply_image(image);
-                self.effects.push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { version } });
+                self.effects.push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { end_offset } });
             }
-            ShardMessage::ImageApplied { version } => self.cluster.shard_applied(from, version),
-            ShardMessage::ShutdownAllowed => self.cluster.leave(),
+            ShardMessage::ImageApplied { end_offset } => self.cluster.shard_applied(from, end_offset),
+            ShardMessage::ShutdownAllowed => self.cluster.complete_shutdown(),
             ShardMessage::DisconnectClients => {
                 self.connections.disconnect_clients(connection_context!(self), self.request_clock_us)
             }

@@ -5,7 +5,7 @@
 //! sends markers to partitions.
 
 use super::cluster::context;
-use super::hanging_transactions::Suspects;
+use super::hanging_transactions::PossiblyHanging;
 use crate::api::{
     k22_init_producer_id, k24_add_partitions_to_txn, k25_add_offsets_to_txn, k26_end_txn, k65_describe_transactions,
     k66_list_transactions,
@@ -35,7 +35,7 @@ pub(super) enum TxnCaller<C> {
     /// Partition leaders that verify that they are in a producer's transaction (KIP-890).
     Partitions(Verifications),
     /// The check for hanging transactions, with the open transactions that may be hanging.
-    Suspects(Suspects),
+    HangingCheck(PossiblyHanging),
 }
 
 impl TxnVerification {
@@ -115,7 +115,7 @@ impl<S: Storage> Broker<S> {
     pub(super) fn complete_txn_operations(&mut self, caller: TxnCaller<S::Chunk>, results: &[TxnResult]) {
         let request = match caller {
             TxnCaller::Client(request) => request,
-            TxnCaller::Suspects(suspects) => {
+            TxnCaller::HangingCheck(suspects) => {
                 let hanging = self.hanging_transactions.handle_results(
                     self.now,
                     &self.partitions,

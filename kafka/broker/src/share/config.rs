@@ -25,7 +25,7 @@ impl ShareConfig {
         let text = |key| image.group_value(group, key).unwrap_or_default();
         let number = |key| bounded(image, group, key).unwrap_or(1).max(1);
         ShareConfig {
-            version: image.version(),
+            version: image.end_offset(),
             lock_ms: number("share.record.lock.duration.ms").unsigned_abs(),
             delivery_limit: number("share.delivery.count.limit").try_into().unwrap_or(i16::MAX),
             locks_max: number("share.partition.max.record.locks"),
@@ -37,7 +37,7 @@ impl ShareConfig {
     }
 
     pub(super) fn refresh(&mut self, image: &MetadataImage, group: &str) {
-        if self.version != image.version() {
+        if self.version != image.end_offset() {
             *self = ShareConfig::of(image, group);
         }
     }

@@ -141,8 +141,10 @@ impl Replicas {
         for index in (0..self.brokers.len()).step_by(self.shards) {
             self.brokers[index].handle_input(Input::Tick, self.now);
             let old: &MetadataImage = self.brokers[index].image();
-            let new = old.with(records, old.version() + records.len() as i64).expect("the records fit the image");
-            self.brokers[index].publish_image(&Arc::new(new.under(Some((0, Address::default())), Default::default())));
+            let new = old.with(records, old.end_offset() + records.len() as i64).expect("the records fit the image");
+            self.brokers[index].publish_image(&Arc::new(
+                new.with_controller_and_health(Some((0, Address::default())), Default::default()),
+            ));
             self.drain(index);
         }
         self.advance(0);

@@ -152,7 +152,7 @@ impl World {
         }
 
         // The broker was not started, so the test stands in for its controller.
-        let next = self.image.with(records, self.image.version() + records.len() as i64);
+        let next = self.image.with(records, self.image.end_offset() + records.len() as i64);
         self.image = Arc::new(next.expect("the records fit the image"));
         self.publish();
     }

@@ -224,7 +224,7 @@ mod tests {
         let later = Now { mono_ms: DEFER_MS, ..now };
         it.handle_timers(later);
         assert_eq!(drain_outputs(&mut it, later), 1);
-        assert_eq!(it.entries[&id].replicated.as_ref().map(|it| it.state), Some(State::CompleteCommit));
+        assert_eq!(it.entries[&id].durable_state.as_ref().map(|it| it.state), Some(State::CompleteCommit));
         assert!(it.next_deadline() > Some(HOLD_MS), "the request that waited for a producer id has left a timer");
     }
 }

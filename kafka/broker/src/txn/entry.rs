@@ -28,7 +28,7 @@ pub(super) struct Entry {
     /// Its partition of `__transaction_state`.
     pub(super) partition: i32,
     /// The state in its last durable record, which is below the high watermark. Markers are sent only for this state.
-    pub(super) replicated: Option<Transaction>,
+    pub(super) durable_state: Option<Transaction>,
     /// Oldest first. Only the last one may still be unsubmitted.
     pub(super) writes: VecDeque<Write>,
     /// When the ongoing transaction times out, in monotonic milliseconds.
@@ -46,7 +46,7 @@ impl Entry {
     pub(super) fn new(
         id: &str,
         partition: i32,
-        replicated: Option<Transaction>,
+        durable_state: Option<Transaction>,
         pools: [&Pool; 2],
         oversized_names: &OversizedNameBudget,
     ) -> Box<Self> {
@@ -54,7 +54,7 @@ impl Entry {
         let [charge, partition_charge] = pools.map(|pool| pool.charge(0));
         let mut entry = Box::new(Entry {
             partition,
-            replicated,
+            durable_state,
             writes,
             abort_ms: 0,
             pending_markers: None,
@@ -66,9 +66,9 @@ impl Entry {
         entry
     }
 
-    /// Updates the memory accounting. It must follow every change of `replicated` or `writes`.
+    /// Updates the memory accounting. It must follow every change of `durable_state` or `writes`.
     pub(super) fn update_memory_charge(&mut self, id: &str) {
-        let states = self.replicated.iter().chain(self.writes.iter().filter_map(|write| write.state.as_ref()));
+        let states = self.durable_state.iter().chain(self.writes.iter().filter_map(|write| write.state.as_ref()));
         let (largest, total) =
             states.map(|it| it.partitions.len()).fold((0, 0), |(largest, total), len| (len.max(largest), total + len));
         self.partition_charge.resize(largest * PARTITION_BYTES + (total - largest) * PARTITION_COPY_BYTES);
@@ -77,7 +77,7 @@ impl Entry {
 
     /// The state against which requests are evaluated. It may not be durable yet.
     pub(super) fn newest_state(&self) -> Option<&Transaction> {
-        self.writes.back().map_or(&self.replicated, |write| &write.state).as_ref()
+        self.writes.back().map_or(&self.durable_state, |write| &write.state).as_ref()
     }
 
     pub(super) fn is_writing(&self) -> bool {

@@ -30,11 +30,11 @@ impl TxnCoordinator {
                 let stored = stored?;
                 match record::decode(stored.key.unwrap_or_default(), stored.value)? {
                     Some((id, None)) => drop(self.entries.remove(&id)),
-                    Some((id, replicated)) => {
+                    Some((id, durable_state)) => {
                         let entry = Entry::new(
                             &id,
                             partition,
-                            replicated,
+                            durable_state,
                             [&self.memory, &self.partition_memory],
                             &self.oversized_names,
                         );
@@ -56,7 +56,7 @@ impl TxnCoordinator {
         *load = Load::Done;
         let mut prepared = BTreeSet::new();
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.partition == partition) {
-            let Some(txn) = &entry.replicated else { continue };
+            let Some(txn) = &entry.durable_state else { continue };
 
             // The log has wall-clock times, but timers run on the monotonic clock.
             let elapsed_ms = now.wall_ms.saturating_sub(txn.started_ms).max(0);

@@ -29,7 +29,7 @@ impl TxnCoordinator {
     /// bug that the simulator injects.
     pub(super) fn start_markers(&mut self, id: &TxnId, should_send: bool) {
         let Some(entry) = self.entries.get_mut(id) else { return };
-        let Some(prepared) = entry.replicated.as_ref().filter(|it| it.state.is_prepared()) else { return };
+        let Some(prepared) = entry.durable_state.as_ref().filter(|it| it.state.is_prepared()) else { return };
 
         // Give these markers a new sequence number, so that late results of earlier markers are ignored.
         self.last_token += 1;
@@ -50,7 +50,7 @@ impl TxnCoordinator {
     pub(super) fn send_markers_or_complete(&mut self, id: &TxnId) {
         // Return if CompleteCommit or CompleteAbort is already being written.
         let Some(entry) = self.entries.get_mut(id).filter(|entry| !entry.is_writing()) else { return };
-        let (Some(prepared), Some(progress)) = (&entry.replicated, &mut entry.pending_markers) else { return };
+        let (Some(prepared), Some(progress)) = (&entry.durable_state, &mut entry.pending_markers) else { return };
         assert!(prepared.state.is_prepared(), "markers are sent only for a durable decision, not {:?}", prepared.state);
         if progress.unacknowledged.is_empty() {
             // No response waits for the CompleteCommit or CompleteAbort record: if it is lost, the next coordinator

@@ -38,13 +38,14 @@ impl TxnCoordinator {
                     .handle_request(&id, PendingTxnRequest { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
             }
             TxnOperation::Describe(id) => self.partition_for(&id).and_then(|_| {
-                let txn = self.entries.get(&id).and_then(|entry| match (&entry.replicated, &entry.pending_markers) {
-                    // As in Kafka, a prepared transaction lists only the partitions that still need a marker.
-                    (Some(prepared), Some(pending_markers)) => {
-                        Some(Transaction { partitions: pending_markers.unacknowledged.clone(), ..*prepared })
-                    }
-                    (replicated, _) => replicated.clone(),
-                });
+                let txn =
+                    self.entries.get(&id).and_then(|entry| match (&entry.durable_state, &entry.pending_markers) {
+                        // As in Kafka, a prepared transaction lists only the partitions that still need a marker.
+                        (Some(prepared), Some(pending_markers)) => {
+                            Some(Transaction { partitions: pending_markers.unacknowledged.clone(), ..*prepared })
+                        }
+                        (durable_state, _) => durable_state.clone(),
+                    });
                 txn.map(|txn| TxnOutcome::Transactions(vec![(id, txn)])).ok_or(ErrorCode::TransactionalIdNotFound)
             }),
             TxnOperation::List(filter) => self.list(&filter),
@@ -56,13 +57,13 @@ impl TxnCoordinator {
         self.partitions.values().try_for_each(|load| load.check())?;
         let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect_set();
         let wanted = self.ids_where(|id, entry| {
-            let Some(it) = &entry.replicated else { return false };
+            let Some(it) = &entry.durable_state else { return false };
             filter.states.as_ref().is_none_or(|states| states.contains(&it.state))
                 && (producer_ids.is_empty() || producer_ids.contains(&it.producer_id))
                 && filter.duration_ms.is_none_or(|ms| self.now.wall_ms.saturating_sub(it.started_ms) > ms)
                 && filter.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
         });
-        let listed = wanted.into_iter().filter_map(|id| self.entries[&id].replicated.clone().map(|it| (id, it)));
+        let listed = wanted.into_iter().filter_map(|id| self.entries[&id].durable_state.clone().map(|it| (id, it)));
         Ok(TxnOutcome::Transactions(listed.collect()))
     }
 

@@ -63,7 +63,7 @@ impl Transactions {
 
     /// Passes a request on to the coordinator. Fails at once with `COORDINATOR_LOAD_IN_PROGRESS` if this shard's
     /// metadata image is too old for the request, or if the request adds partitions just after a takeover from Kafka.
-    /// `image.version()` is the offset up to which the image reflects the metadata log.
+    /// `image.end_offset()` is the offset up to which the image reflects the metadata log.
     pub(crate) fn submit(
         &mut self,
         now: Now,
@@ -80,7 +80,7 @@ impl Transactions {
             TxnOperation::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
                 partitions.iter().any(is_unknown)
             }
-            TxnOperation::List(filter) => image.version() < filter.metadata_offset,
+            TxnOperation::List(filter) => image.end_offset() < filter.metadata_offset,
             _ => false,
         };
         if must_retry {

@@ -115,12 +115,12 @@ impl TxnCoordinator {
                 .map(|(reply_to, response)| TxnOutput::OperationResult(reply_to, result.and(response))),
         );
         if result.is_ok() {
-            (entry.replicated, entry.pending_markers) = (state, None);
+            (entry.durable_state, entry.pending_markers) = (state, None);
         }
         entry.update_memory_charge(&id);
         if entry.writes.is_empty() {
             entry.writes.shrink_to_fit();
-            if entry.replicated.is_none() {
+            if entry.durable_state.is_none() {
                 self.entries.remove(&id);
             }
         }

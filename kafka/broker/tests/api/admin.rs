@@ -353,14 +353,14 @@ fn an_idle_node_sleeps_and_never_fences_itself() {
     let mut world = World::new(2, 1);
     world.restart_from_metadata(2);
     world.topic("t", 2, &[]);
-    let version = world.brokers[0].image().version();
+    let version = world.brokers[0].image().end_offset();
 
     for _ in 0..100 {
         world.advance(200);
     }
     for broker in &world.brokers {
         assert!(broker.next_deadline() > Some(world.now.mono_ms));
-        assert_eq!((broker.image().is_unfenced(1), broker.image().version()), (true, version));
+        assert_eq!((broker.image().is_unfenced(1), broker.image().end_offset()), (true, version));
     }
 }
 

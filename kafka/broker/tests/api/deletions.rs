@@ -65,7 +65,7 @@ fn a_deletion_is_remembered_until_the_second_snapshot() {
 
     // The restart can learn of the deletion only from the snapshot.
     world.stop();
-    (world.metadata.log, world.metadata.log_start) = (Vec::new(), world.brokers[0].image().version());
+    (world.metadata.log, world.metadata.log_start) = (Vec::new(), world.brokers[0].image().end_offset());
     world.restart_from_metadata(SHARDS);
     assert_eq!(logs(&world), 0);
 
@@ -85,7 +85,7 @@ fn frequent_snapshots_do_not_shorten_that_on_a_single_node() {
     for name in ["b", "c", "d"] {
         create(&mut world, name);
         let newest = world.metadata.snapshot.as_ref().map(|(id, _)| id.offset);
-        assert_eq!(newest, Some(world.brokers[0].image().version()));
+        assert_eq!(newest, Some(world.brokers[0].image().end_offset()));
     }
     assert!(world.brokers[0].image().was_deleted(id));
 }

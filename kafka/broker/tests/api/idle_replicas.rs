@@ -131,7 +131,7 @@ fn a_host_that_adopts_no_shard_map_keeps_the_owners_of_shard_of() {
     cluster.topic("t", ID, 8);
     let image = cluster.brokers[0].image();
     let mut broker = Broker::new(Memory::default(), ShardId(0), 2, image.settings().clone());
-    broker.publish_image(&broker.image().with(&image.records(), image.version()).unwrap().into());
+    broker.publish_image(&broker.image().with(&image.records(), image.end_offset()).unwrap().into());
     for index in 0..8 {
         let is_open = broker.replica_state(&PartitionKey { topic: ID, index }).is_some();
         assert_eq!(is_open, shard_of(ID, index, 2) == ShardId(0), "partition {index}");

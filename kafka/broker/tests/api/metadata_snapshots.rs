@@ -42,7 +42,7 @@ fn stop_and_start(world: &mut World) {
 fn contents(world: &World) -> (Vec<String>, i64) {
     let of = |shard: usize| {
         let image = world.brokers[shard].image();
-        (image.topics().map(|topic| topic.name.to_string()).collect(), image.version())
+        (image.topics().map(|topic| topic.name.to_string()).collect(), image.end_offset())
     };
     assert_eq!(of(0), of(1));
     of(0)

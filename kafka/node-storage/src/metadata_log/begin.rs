@@ -71,11 +71,11 @@ pub async fn begin(io: &Io, data_dirs: &[PathBuf], image: &MetadataImage) -> Res
     log::replace(io, &staged, segment)
         .await
         .map_err(|error| at(&staged)(format!("cannot write its {size} bytes: {error}")))?;
-    released::fence(io, data, image.version()).await?;
+    released::fence(io, data, image.end_offset()).await?;
     let mark = ours.home.join(PRIVATE).join(format!("{MARK}{}", ours.from));
     log::replace(io, &mark, Vec::new()).await.map_err(at(&mark))?;
     finish(io, &ours).await?;
-    if image.version() > 0 {
+    if image.end_offset() > 0 {
         tracing::info!(
             "the metadata is converted to Kafka's records, in {}; older versions do not start on it",
             dir.display()

@@ -24,7 +24,7 @@ pub(super) async fn read(io: &Io, data: &Path, empty: MetadataImage) -> Result<M
     let snapshot = log::read_snapshot(io, &dir).await.map_err(at(&dir))?;
     let restored = snapshot.as_ref().and_then(|(end, bytes)| released::restore(empty.clone(), *end, bytes).ok());
     let replay = async |mut image: MetadataImage| {
-        let first = files.partition_point(|(base, _)| *base <= image.version()).saturating_sub(1);
+        let first = files.partition_point(|(base, _)| *base <= image.end_offset()).saturating_sub(1);
         for (_, path) in &files[first..] {
             let segment = log::read_whole(io, path, FILE_BYTES_MAX).await.map_err(at(path))?;
             released::replay(&mut image, &segment).map_err(at(path))?;
@@ -33,7 +33,7 @@ pub(super) async fn read(io: &Io, data: &Path, empty: MetadataImage) -> Result<M
     };
     // Prefer the whole log, which also has the deleted topics. The snapshot covers for damage below its offset.
     match (replay(empty).await, restored) {
-        (Ok(image), Some(restored)) if image.version() < restored.version() => replay(restored).await,
+        (Ok(image), Some(restored)) if image.end_offset() < restored.end_offset() => replay(restored).await,
         (Err(_), Some(restored)) => replay(restored).await,
         (whole, _) => whole,
     }
@@ -52,10 +52,10 @@ pub async fn open(io: &Io, data: &Path, empty: MetadataImage) -> Result<Metadata
     }
     let end = fence_offset(io, &dir).await?.unwrap_or(end);
     let image = read(io, data, empty).await?;
-    if image.version() != end {
+    if image.end_offset() != end {
         return Err(at(&dir)(format!(
             "the metadata log can be read up to offset {}, and ends at {end}. `ringlog verify` names what is damaged or missing",
-            image.version()
+            image.end_offset()
         )));
     }
     Ok(image)

@@ -113,7 +113,7 @@ async fn stage(io: &Io, data: &Path, image: MetadataImage) -> Result<(), Metadat
     for stale in list(io, &staging).await? {
         log::unlink(io, &staging.join(stale.name)).await.map_err(at(&staging))?;
     }
-    let id = SnapshotId { end_offset: image.version(), epoch: image.quorum().epoch };
+    let id = SnapshotId { end_offset: image.end_offset(), epoch: image.quorum().epoch };
     let origin = io.with_driver(|driver| driver.random());
     let bytes = broker::internal::encode_snapshot_with_origin(&image, Some(origin));
     log::replace(io, &staging.join(id.file_name()), bytes).await.map_err(at(&staging))?;

@@ -102,7 +102,7 @@ enum Step {
     /// (KAFKA-20661).
     Probe(Voter),
     Commit,
-    Nothing,
+    Done,
 }
 
 impl Quorum {
@@ -182,7 +182,7 @@ impl Quorum {
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(Change { requester, step }) = leader.change.take() {
             let step = match step {
-                Step::Commit if self.high_watermark >= self.log.membership().since_offset => Ok(Step::Nothing),
+                Step::Commit if self.high_watermark >= self.log.membership().since_offset => Ok(Step::Done),
                 _ if !self.clock.is_due(requester.deadline_ms) => Ok(step),
                 Step::Commit => Err(UNCOMMITTED),
                 _ => Err(UNREACHABLE),
@@ -298,9 +298,9 @@ impl Quorum {
         // and endpoints, for a later upgrade to version 1.
         if let (0, Role::Leader(leader)) = (self.kraft_version(), &mut self.role) {
             leader.reported_voters.insert(key.id, voter);
-            return Ok(Step::Nothing);
+            return Ok(Step::Done);
         }
-        if is_unchanged { Ok(Step::Nothing) } else { self.send_api_versions(voter) }
+        if is_unchanged { Ok(Step::Done) } else { self.send_api_versions(voter) }
     }
 
     /// Sends ApiVersions to the voter's new address, so that an unreachable endpoint never enters the voter set.
@@ -341,7 +341,7 @@ impl Quorum {
         }
         let voters = self.voters().with(voter).map_err(|_| TOO_MANY)?;
         self.append_control(self.control_batch().voters(&voters));
-        Ok(if kind == (Kind::Add { ack_when_committed: true }) { Step::Commit } else { Step::Nothing })
+        Ok(if kind == (Kind::Add { ack_when_committed: true }) { Step::Commit } else { Step::Done })
     }
 
     /// Returns the leader state if no voter change can be in progress. Before the leader's first commit, an earlier

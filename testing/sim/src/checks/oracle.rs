@@ -154,11 +154,12 @@ impl Oracle {
             let first = *self.controllers.entry(epoch).or_insert(id);
             ensure!(first == id, "two controllers: {first} and {id} in epoch {epoch}");
         }
-        let Some(image) = node.image().filter(|it| self.versions.insert(id, it.version()) != Some(it.version())) else {
+        let Some(image) = node.image().filter(|it| self.versions.insert(id, it.end_offset()) != Some(it.end_offset()))
+        else {
             return Ok(());
         };
         let (version, first) =
-            (image.version(), self.images.entry(image.version()).or_insert_with(|| Arc::clone(image)));
+            (image.end_offset(), self.images.entry(image.end_offset()).or_insert_with(|| Arc::clone(image)));
         let is_same = first.members() == image.members()
             && first.quorum().epoch == image.quorum().epoch
             && first
@@ -166,7 +167,7 @@ impl Oracle {
                 .map(|it| (&it.partitions, &it.overrides))
                 .eq(image.topics().map(|it| (&it.partitions, &it.overrides)));
         ensure!(is_same, "metadata differs: node {id} at version {version}");
-        if version <= self.newest.version() {
+        if version <= self.newest.end_offset() {
             return Ok(());
         }
         let old = std::mem::replace(&mut self.newest, Arc::clone(image));

@@ -186,10 +186,10 @@ async fn list_groups(me: &mut Actor, to: i32) -> Checked<bool> {
     let before = Vec::from_iter(
         me.scene.oracle.borrow().groups.iter().map(|(name, it)| (name.clone(), it.acknowledged.clone())),
     );
-    let version = me.scene.image().version();
+    let version = me.scene.image().end_offset();
     let Some(answer) = me.call(to, 5, &ListGroupsRequest::default()).await? else { return Ok(false) };
     let response = answer.read();
-    if !me.succeeded(response.error_code)? || !me.must_be_current() || me.scene.image().version() != version {
+    if !me.succeeded(response.error_code)? || !me.must_be_current() || me.scene.image().end_offset() != version {
         return Ok(false);
     }
 

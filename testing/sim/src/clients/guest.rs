@@ -75,7 +75,7 @@ pub(crate) async fn manage_acls(mut me: Actor) -> Checked {
         if answer.read().filter_results[0].error_code == 0 {
             let starts = scene.nodes.borrow().iter().map(|node| node.starts).collect();
             let is_gone = me.wait_for(CHANGE_MS, "not yet", |scene| !is_there(scene)).await.is_ok();
-            let version = if is_gone { scene.image().version() } else { i64::MAX };
+            let version = if is_gone { scene.image().end_offset() } else { i64::MAX };
             all.borrow_mut().push(DeletedAcl { topic: topic.clone(), by, version, starts });
         }
     }

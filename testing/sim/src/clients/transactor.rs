@@ -89,7 +89,7 @@ pub(crate) async fn offsets(me: &mut Actor) -> Checked<BTreeMap<&'static str, i6
 async fn read_offset(me: &mut Actor, id: &'static str, topic: &'static str) -> Checked<Option<i64>> {
     let Some(from) = find(me, id, To::Group).await? else { return Ok(None) };
     // As in Kafka, a deposed coordinator responds from stale state until it learns of its successor.
-    let is_current = me.scene.node(from).version() >= me.scene.image().version();
+    let is_current = me.scene.node(from).version() >= me.scene.image().end_offset();
     let request = OffsetFetchRequest { require_stable: true, ..requests::offset_fetch(id, topic, 0) };
     Ok(fetch_one(me, from, &request).await?.filter(|_| is_current).map(|offset| offset.max(0)))
 }

@@ -257,7 +257,7 @@ async fn begin_new_history(me: &mut Actor) -> Checked {
     let directory = keys::fork_directory(keys::cluster_id_of(&old), me.rng.next_u64() as u32);
     me.scene.bucket.permit_copy(&directory);
     send_step(me, &BucketStep::Leave(directory.clone())).await?;
-    let is_known = |scene: &Scene| scene.nodes.borrow().iter().all(|it| it.version() == scene.image().version());
+    let is_known = |scene: &Scene| scene.nodes.borrow().iter().all(|it| it.version() == scene.image().end_offset());
     me.wait_for(WAIT_TIMEOUT_MS, "the metadata does not reach all nodes", is_known).await?;
 
     let (image, service) = (me.scene.image(), service_of(&me.scene));
@@ -302,5 +302,5 @@ pub(crate) async fn send_step(me: &mut Actor, step: &BucketStep) -> Checked {
 fn newest_image(scene: &Scene) -> Arc<MetadataImage> {
     let nodes = scene.nodes.borrow();
     let images = nodes.iter().filter(|node| scene.plan.region_of(node.id) == 0).filter_map(|node| node.image());
-    images.max_by_key(|image| image.version()).cloned().unwrap_or_default()
+    images.max_by_key(|image| image.end_offset()).cloned().unwrap_or_default()
 }

@@ -156,7 +156,7 @@ async fn restore_voter(me: &mut Actor) -> Checked {
     for id in &stale {
         leave_behind(me, *id).await?;
     }
-    let committed = me.scene.image().version();
+    let committed = me.scene.image().end_offset();
     let is_known =
         |scene: &Scene| scene.ids().iter().all(|id| stale.contains(id) || scene.node(*id).version() >= committed);
     me.wait_for(WAIT_TIMEOUT_MS, "the metadata does not reach all nodes", is_known).await?;
@@ -196,7 +196,7 @@ async fn restore_voter(me: &mut Actor) -> Checked {
     // A wrong election is the more specific violation, so it is reported first.
     learned?;
     me.start(&intact);
-    me.wait_for(WAIT_TIMEOUT_MS, "no voter registers again", |scene| scene.image().version() > committed).await?;
+    me.wait_for(WAIT_TIMEOUT_MS, "no voter registers again", |scene| scene.image().end_offset() > committed).await?;
     me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await
 }
 

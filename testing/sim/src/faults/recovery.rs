@@ -58,7 +58,7 @@ pub(crate) async fn lose_quorum(me: &mut Actor) -> Checked {
 /// Returns at a moment when all nodes but `absent` have the newest metadata.
 pub(crate) async fn await_metadata(me: &Actor, absent: i32) -> Checked {
     me.wait_for(WAIT_TIMEOUT_MS, "the metadata does not reach all nodes", |scene| {
-        scene.ids().into_iter().all(|id| id == absent || scene.node(id).version() == scene.image().version())
+        scene.ids().into_iter().all(|id| id == absent || scene.node(id).version() == scene.image().end_offset())
     })
     .await
 }

@@ -159,7 +159,7 @@ pub async fn read_metadata(io: &Io, job: &Job) -> Result<MetadataLogs, HandBackE
     };
     // A log that was only formatted has no metadata.
     let kafka = kafka.filter(|log| log.next_offset() > 0);
-    Ok(MetadataLogs { image: Some(image).filter(|image| image.version() > 0), kafka, in_place, in_the_way })
+    Ok(MetadataLogs { image: Some(image).filter(|image| image.end_offset() > 0), kafka, in_place, in_the_way })
 }
 
 pub(super) fn misplaced_metadata(job: &Job) -> HandBackError {
@@ -230,7 +230,7 @@ fn check_metadata(job: &Job, known: &MetadataLogs) -> Result<(), HandBackError> 
     // A `server.properties` defines the voters from now on. Without one, those in Kafka's log remain.
     let is_sole_voter = job.voters.is_some()
         || !(kafka.image().members().controllers.keys().any(is_other)
-            || kafka.image().quorum().electorate().iter().any(is_other));
+            || kafka.image().quorum().last_election_voters().iter().any(is_other));
     if !is_sole_voter || voters.iter().any(|voter| *voter != (node, job.metadata.id)) {
         return Err(HandBackError::InTheWay(format!(
             "Kafka's metadata log in {} has other voters than this node, so it does not decide alone which topics \
@@ -460,10 +460,10 @@ async fn write_metadata(
     let directories: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
     let (mut quorum, mut end) = match &known.kafka {
         Some(kafka) => (kafka.image().quorum().clone(), kafka.next_offset()),
-        None => (job.voters.clone().unwrap_or_default(), image.version()),
+        None => (job.voters.clone().unwrap_or_default(), image.end_offset()),
     };
     if known.in_place.is_some() {
-        (quorum.epoch, end) = (image.quorum().epoch, image.version());
+        (quorum.epoch, end) = (image.quorum().epoch, image.end_offset());
     }
 
     // A log that continues Kafka's began with Kafka's levels, so every difference is an operator's change.

@@ -81,8 +81,8 @@ enum Stage {
 impl Controller {
     /// Does a bounded amount of the balancer's work; false if none was due.
     pub(crate) fn balance(&mut self, timer: &mut Timer, retire_voter: RetireVoter<'_>) -> bool {
-        if self.balancer.dormant_at == Some(self.newest.version())
-            || self.committed.version() < self.balancer.staged_version
+        if self.balancer.dormant_at == Some(self.newest.end_offset())
+            || self.committed.end_offset() < self.balancer.staged_version
             || !timer.is_due(self.balancer.tick_ms)
         {
             return false;
@@ -93,7 +93,7 @@ impl Controller {
         let has_lists = image.brokers_in_maintenance().iter().chain(&image.decommissioned_brokers()).any(is_member);
         if inputs.job.is_none() && !inputs.settings.is_enabled && !has_lists {
             let mover = std::mem::take(&mut self.balancer.mover);
-            self.balancer = Balancer { dormant_at: Some(image.version()), mover, ..Balancer::default() };
+            self.balancer = Balancer { dormant_at: Some(image.end_offset()), mover, ..Balancer::default() };
             return false;
         }
 
@@ -105,7 +105,7 @@ impl Controller {
         self.balancer.advance(&mut plan, retire_voter, timer.now_ms);
         self.balancer.note_obstacle(timer.now_ms);
         if self.stage(plan).is_some() {
-            self.balancer.staged_version = self.newest.version();
+            self.balancer.staged_version = self.newest.end_offset();
         }
 
         let is_planning = matches!(self.balancer.stage, Stage::Planning(_));

@@ -164,8 +164,8 @@ impl Plan {
     fn push_level(&mut self, name: &str, level: i16) {
         self.push(record::feature(name, level));
         if name == RINGLOG_VERSION {
-            self.follow_ringlog_version();
-            self.follow_history_level();
+            self.update_upgrade_pending();
+            self.update_history_for_level();
         }
         if name == RINGLOG_VERSION && level < TIERED_STORAGE_SINCE {
             self.forget_tiered_topics();

@@ -55,7 +55,7 @@ impl Plan {
 
     /// Handles a change of `ringlog.version`. The tokens stay, so that the history continues if the level is raised
     /// again.
-    pub(super) fn follow_history_level(&mut self) {
+    pub(super) fn update_history_for_level(&mut self) {
         if self.image.lacks_history() {
             self.set_backup(UPGRADED, Some("true"));
         } else if !self.image.has_histories() {

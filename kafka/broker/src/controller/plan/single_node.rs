@@ -182,7 +182,7 @@ pub fn min_isr_batch(image: &MetadataImage) -> Option<Vec<u8>> {
     let mut plan = Plan::new(image.clone());
     plan.share_min_isr();
     (!plan.records.is_empty()).then(|| {
-        let mut out = Batches::new(image.version(), image.quorum().epoch, NO_TIMESTAMP);
+        let mut out = Batches::new(image.end_offset(), image.quorum().epoch, NO_TIMESTAMP);
         out.data(plan.records, image.metadata_version());
         out.bytes
     })

@@ -65,7 +65,7 @@ struct Summary {
 impl Plan {
     /// Whether only the cluster id has been recorded. No topic in Kafka's metadata can then have been deleted here.
     fn is_first(&self) -> bool {
-        self.image.topic_count() == 0 && self.image.version() <= 1
+        self.image.topic_count() == 0 && self.image.end_offset() <= 1
     }
 
     fn take_over(&mut self, found: &TakeOver) -> Summary {

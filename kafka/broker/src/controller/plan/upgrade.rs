@@ -22,7 +22,7 @@ impl Plan {
             .any(|names| names.contains(&RINGLOG_REPLICATION) && !names.contains(&RINGLOG_REPORTS));
 
         if has_old_node {
-            self.follow_ringlog_version();
+            self.update_upgrade_pending();
         }
         if self.image.is_upgrade_pending() {
             tracing::info!(
@@ -34,7 +34,7 @@ impl Plan {
 
     /// Sets the upgrade as pending, which keeps the new formats from being written, exactly while `ringlog.version` is
     /// 0.
-    pub(super) fn follow_ringlog_version(&mut self) {
+    pub(super) fn update_upgrade_pending(&mut self) {
         let is_pending = self.level(RINGLOG_VERSION) == 0;
         if is_pending != self.image.is_upgrade_pending() {
             self.push(record::config(ResourceType::Broker, "", UPGRADE_PENDING, is_pending.then_some("true")));

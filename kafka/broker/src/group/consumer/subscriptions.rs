@@ -97,7 +97,7 @@ impl ConsumerGroup {
             return step.cx.memory.pool.warn(step.cx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
-        let (version, matched_wall_ms) = (step.cx.image.version(), step.cx.now.wall_ms);
+        let (version, matched_wall_ms) = (step.cx.image.end_offset(), step.cx.now.wall_ms);
         let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {

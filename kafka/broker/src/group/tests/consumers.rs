@@ -175,7 +175,7 @@ impl Scene {
 
     pub(super) fn change_topics(&mut self, records: &[MetadataRecord]) {
         let image: &MetadataImage = &self.coordinator.cx.image;
-        let image = image.with(records, image.version() + 1).unwrap();
+        let image = image.with(records, image.end_offset() + 1).unwrap();
         self.coordinator.set_image(Arc::new(image));
     }
 

@@ -50,19 +50,19 @@ pub enum ApplyError {
 }
 
 impl MetadataImage {
-    /// The image after these records, the last of which ends the log at `version`.
-    pub fn with(&self, records: &[MetadataRecord<'_>], version: i64) -> Result<Self, ApplyError> {
+    /// The image after these records, the last of which ends the log at `end_offset`.
+    pub fn with(&self, records: &[MetadataRecord<'_>], end_offset: i64) -> Result<Self, ApplyError> {
         let mut next = self.clone();
         for record in records {
             next.apply(record)?;
         }
-        next.advance(version);
+        next.advance(end_offset);
         Ok(next)
     }
 
     /// Makes an image that was replayed onto the default image equal to one that was replayed onto `empty`.
     pub(crate) fn rebase(&mut self, empty: &MetadataImage) {
-        assert_eq!(empty.version, 0, "its records would be lost");
+        assert_eq!(empty.end_offset, 0, "its records would be lost");
         (self.settings, self.node_name) = (Arc::clone(&empty.settings), Arc::clone(&empty.node_name));
         self.cluster_id = self.cluster_id.take().or_else(|| empty.cluster_id.clone());
         if self.settings.cluster().has_quorum_address() {
@@ -72,12 +72,12 @@ impl MetadataImage {
     }
 
     /// Everything below this offset of the metadata log is part of the image now.
-    pub fn advance(&mut self, version: i64) {
-        assert!(version >= self.version, "the metadata goes back from {} to {version}", self.version);
-        self.version = version;
+    pub fn advance(&mut self, end_offset: i64) {
+        assert!(end_offset >= self.end_offset, "the metadata goes back from {} to {end_offset}", self.end_offset);
+        self.end_offset = end_offset;
     }
 
-    /// Applies one record in place and leaves the version as it is.
+    /// Applies one record in place and leaves the end offset as it is.
     pub fn apply(&mut self, record: &MetadataRecord<'_>) -> Result<(), ApplyError> {
         use MetadataRecord::*;
         match record {

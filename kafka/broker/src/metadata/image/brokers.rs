@@ -41,7 +41,9 @@ impl MetadataImage {
     pub(crate) fn has_local_peers(&self) -> bool {
         let me = self.settings.node_id;
         self.settings.has_inter_broker_listener()
-            && (!self.settings.cluster().is_broker || self.quorum.electorate() != [me] || self.names_peer_of(me))
+            && (!self.settings.cluster().is_broker
+                || self.quorum.last_election_voters() != [me]
+                || self.names_peer_of(me))
     }
 
     /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
@@ -107,7 +109,7 @@ impl MetadataImage {
     }
 
     /// Whether a broker sends replica reports. One that is not registered holds nothing up.
-    pub(crate) fn sends_reports(&self, id: i32) -> bool {
+    pub(crate) fn sends_replica_reports(&self, id: i32) -> bool {
         self.broker(id).is_none_or(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))
     }
 
@@ -118,12 +120,12 @@ impl MetadataImage {
 
     /// Whether the cluster may store what Kafka and release 19c43844 misread.
     pub(crate) fn allows_new_formats(&self) -> bool {
-        !self.is_upgrade_pending() && self.brokers().into_iter().all(|id| self.sends_reports(id))
+        !self.is_upgrade_pending() && self.brokers().into_iter().all(|id| self.sends_replica_reports(id))
     }
 
     /// Whether a partition has several replicas, and all of them send reports.
     pub(crate) fn has_reports(&self, partition: &PartitionImage) -> bool {
-        partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_reports(*id))
+        partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_replica_reports(*id))
     }
 
     /// Whether a leader from outside the ISR is elected by [comparing logs](crate::controller::compare).
@@ -274,7 +276,7 @@ impl MetadataImage {
     }
 
     /// This image, under that controller and on a node of that health.
-    pub(crate) fn under(&self, controller: Option<(i32, Address)>, health: NodeHealth) -> Self {
+    pub(crate) fn with_controller_and_health(&self, controller: Option<(i32, Address)>, health: NodeHealth) -> Self {
         Self { controller: controller.map(Arc::new), health: Arc::new(health), ..self.clone() }
     }
 

@@ -24,7 +24,7 @@ fn seen(changes: &[PartitionChange]) -> Vec<(&str, i32, Change)> {
 #[test]
 fn topics_are_found_by_name_and_id() {
     let image = image(&[topic("t", ID), partition(ID, 0), partition(ID, 1)]);
-    assert_eq!(image.version(), 3);
+    assert_eq!(image.end_offset(), 3);
     assert_eq!(image.topic("t").expect("by name").partitions.len(), 2);
     assert_eq!(&*image.topic_by_id(ID).expect("by id").name, "t");
     assert!(image.topic("u").is_none());
@@ -90,7 +90,7 @@ fn the_records_of_an_image_make_it_again() {
         record::producer_ids(3000),
     ]);
     let records: Vec<_> = there.records().into_iter().chain(there.note()).collect();
-    let again = MetadataImage::new(Arc::clone(there.settings())).with(&records, there.version());
+    let again = MetadataImage::new(Arc::clone(there.settings())).with(&records, there.end_offset());
     assert_eq!(again.as_ref(), Ok(&there));
 }
 

@@ -40,7 +40,7 @@ impl<S: Storage> Partitions<S> {
         if partition.region.is_read_only()
             && partition.leader().is_ok()
             && !is_rollback
-            && open.is_none_or(|open| Offset(open.first) < partition.first_own_offset(&self.store))
+            && open.is_none_or(|open| Offset(open.first) < partition.first_offset_as_primary(&self.store))
         {
             self.respond(reply_to, PartitionResponse::WriteTxnMarker(Ok(())));
             return Ok(Attempt::Done);

@@ -15,7 +15,7 @@ use protocol::region::{revocation, revoked_from};
 
 impl<C> Partition<C> {
     /// The first offset that this cluster has written since it last followed another region.
-    pub(in crate::partition) fn first_own_offset(&self, store: &impl Storage) -> Offset {
+    pub(in crate::partition) fn first_offset_as_primary(&self, store: &impl Storage) -> Offset {
         let last_foreign_epoch = self.metadata.region_generation_start().0 - 1;
         let end = (last_foreign_epoch >= 0).then(|| store.end_offset_for_epoch(self.log, last_foreign_epoch));
         end.flatten().map_or(Offset::MIN, |(_, end)| Offset(end))
@@ -29,7 +29,7 @@ impl<C> Partition<C> {
         store: &impl Storage,
         requested: Marker,
     ) -> Result<Marker, ErrorCode> {
-        let first = revoked_from(requested, self.first_own_offset(store).0).filter(|_| self.region.is_frozen());
+        let first = revoked_from(requested, self.first_offset_as_primary(store).0).filter(|_| self.region.is_frozen());
         first.map(|first| revocation(first, self.offsets.log_end().0)).ok_or(ErrorCode::TransactionCoordinatorFenced)
     }
 
@@ -56,8 +56,8 @@ impl<S: Storage> Regions<'_, S> {
             let is_promoted = !partition.region.is_read_only() && partition.metadata.has_followed_region();
             if is_promoted && !is_shadow_name(&partition.name) && partition.leader().is_ok() {
                 let open = partition.producers.transactions.open();
-                let foreign =
-                    open.filter(|(_, open)| Offset(open.first) < partition.first_own_offset(self.replicas.store));
+                let foreign = open
+                    .filter(|(_, open)| Offset(open.first) < partition.first_offset_as_primary(self.replicas.store));
                 aborts.extend(foreign.map(|(producer_id, open)| (*key, producer_id, open)));
             }
         }

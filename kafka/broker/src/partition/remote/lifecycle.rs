@@ -37,7 +37,7 @@ impl<S: Storage> Tiering<'_, S> {
         let forgets = marks::injected_bug!("tiering: take the local start for the log start after a restart");
         let log_start = if forgets { partition.offsets.local_start() } else { file.log_start };
 
-        let (id, is_metadata_stale) = (name_in_bucket(image, key, topic), image.version() < file.enabled_at);
+        let (id, is_metadata_stale) = (name_in_bucket(image, key, topic), image.end_offset() < file.enabled_at);
         let config = resolve_config(image, topic, file.enabled_at);
         self.bucket.register(key, &id, self.replicas.now_ms);
         partition.remote = Some(Box::new(RemoteLog::new(id, config, file)));
@@ -47,7 +47,7 @@ impl<S: Storage> Tiering<'_, S> {
         }
         partition.save_remote_state(self.replicas.store);
         // This comes after the save, so that a restart need not rewrite every file.
-        partition.record_tiered_at(image.version());
+        partition.record_tiered_at(image.end_offset());
 
         self.state.awaiting_metadata.extend(is_metadata_stale.then_some(key));
         self.check_manifest_if_needed(key);
@@ -63,7 +63,7 @@ impl<S: Storage> Tiering<'_, S> {
         let was_enabled = partition.tiered().is_some();
         let enabled_at = partition.tiered().map_or(0, |remote| remote.file.enabled_at);
         let (id, config) = (name_in_bucket(image, key, topic), resolve_config(image, topic, enabled_at));
-        self.state.awaiting_metadata.extend((image.version() < enabled_at).then_some(key));
+        self.state.awaiting_metadata.extend((image.end_offset() < enabled_at).then_some(key));
 
         let remote = partition.remote.get_or_insert_with(|| {
             self.bucket.register(key, &id, self.replicas.now_ms);
@@ -79,7 +79,7 @@ impl<S: Storage> Tiering<'_, S> {
             self.state.leaders.restart(key, self.replicas.now_ms);
         }
         let old = std::mem::replace(&mut remote.config, config);
-        partition.record_tiered_at(image.version());
+        partition.record_tiered_at(image.end_offset());
         if has_moved && was_enabled && config.is_enabled {
             // That lowers the upload hold, until the new manifest has been read.
             partition.save_remote_state(self.replicas.store);
@@ -194,7 +194,9 @@ fn may_have_leftovers(image: &MetadataImage, topic: &TopicImage) -> bool {
 /// The settings to apply to a replica. `enabled_at` is a metadata offset at which it was tiered, or 0 if it was not.
 fn resolve_config(image: &MetadataImage, topic: &TopicImage, enabled_at: i64) -> RemoteTopicConfig {
     let config = image.remote_config(topic);
-    if config.is_enabled || is_really_disabled(enabled_at, image.version(), topic.overrides.contains_key(EVER_TIERED)) {
+    if config.is_enabled
+        || is_really_disabled(enabled_at, image.end_offset(), topic.overrides.contains_key(EVER_TIERED))
+    {
         return config;
     }
     // The remote tier stays as it is: readable, but neither extended nor trimmed.

@@ -72,7 +72,9 @@ impl<S: Storage> Repairs<'_, S> {
                     Some(BUCKET) => {
                         partition.repair.bucket_peer.get_or_insert_default().fetch_id = Some(self.state.fetch_id);
                     }
-                    Some(peer) if !image.sends_reports(peer) => repair.record_failure(peer, PeerFailure::Unusable),
+                    Some(peer) if !image.sends_replica_reports(peer) => {
+                        repair.record_failure(peer, PeerFailure::Unusable)
+                    }
                     Some(peer) if !image.is_unfenced(peer) => repair.record_failure(peer, PeerFailure::Unavailable),
                     Some(peer) => {
                         let purpose = FetchPurpose::Range { id: self.state.fetch_id, next_epoch: range.next_epoch };

@@ -65,7 +65,8 @@ impl<S: Storage> Repairs<'_, S> {
             let replicas = image.partition(key).into_iter().flat_map(|state| state.replicas.iter().copied());
 
             // Kafka and older releases take no part in repairs.
-            for peer in replicas.filter(|id| *id != self.replicas.settings.node_id && image.sends_reports(*id)) {
+            for peer in replicas.filter(|id| *id != self.replicas.settings.node_id && image.sends_replica_reports(*id))
+            {
                 if image.is_unfenced(peer) {
                     pending.in_flight += 1;
                     fetches.push(RepairFetch { key, peer, offset: NO_OFFSET, purpose: FetchPurpose::FirstDirty });

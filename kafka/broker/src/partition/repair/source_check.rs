@@ -45,7 +45,7 @@ impl<S: Storage> Repairs<'_, S> {
         let others_in_sync = state.isr.iter().filter(|id| **id != self.replicas.settings.node_id).count();
         // Kafka and older releases do not repair themselves, so there would be no point in a check.
         if others_in_sync >= 2
-            || !image.sends_reports(state.leader)
+            || !image.sends_replica_reports(state.leader)
             || marks::injected_bug!("follower: copy a damaged replica again instead of repairing it")
         {
             return true;

@@ -60,7 +60,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         }
 
         let mut response =
-            response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.version());
+            response(broker, &request.client, ErrorCode::None, request.header.version, broker.image.end_offset());
         add_node_status(broker, request, &body, &mut response);
         response
     };

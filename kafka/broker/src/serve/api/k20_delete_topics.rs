@@ -55,7 +55,11 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
 }
 
 /// How long the response may take, in milliseconds. `None` if the request would delete nothing.
-pub(crate) fn patience_ms<C: Chunk>(image: &MetadataImage, access: Access<'_>, request: &Request<C>) -> Option<u64> {
+pub(crate) fn deletion_timeout_ms<C: Chunk>(
+    image: &MetadataImage,
+    access: Access<'_>,
+    request: &Request<C>,
+) -> Option<u64> {
     let body = request.body(DeleteTopicsRequest::decode).ok().filter(|_| is_enabled(image))?;
     let names = body.topic_names.iter().chain(body.topics.iter().filter_map(|topic| topic.name.as_ref()));
     let by_id = body.topics.iter().filter_map(|topic| image.topic_by_id(topic.topic_id));

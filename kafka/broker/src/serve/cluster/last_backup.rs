@@ -65,7 +65,7 @@ impl<S: Storage> Broker<S> {
                 membership.handle_input(self.now, ClusterInput::<S::Chunk>::Leave);
             }
         } else if self.shard == CONTROLLER {
-            self.cluster.leave();
+            self.cluster.complete_shutdown();
             self.broadcast(|| ShardMessage::ShutdownAllowed);
         }
     }

@@ -29,9 +29,9 @@ impl<C> Cluster<C> {
     }
 
     /// Records that a shard has applied the metadata log up to this offset.
-    pub(in crate::serve) fn shard_applied(&mut self, shard: ShardId, version: i64) {
+    pub(in crate::serve) fn shard_applied(&mut self, shard: ShardId, end_offset: i64) {
         if let Some(membership) = &mut self.membership {
-            membership.shard_applied(shard, version);
+            membership.shard_applied(shard, end_offset);
             self.wake_ms = 0;
         }
     }
@@ -197,7 +197,7 @@ impl<S: Storage> Broker<S> {
             Ok(Some(image)) if !self.has_image && self.shard_count > 1 => return self.send_first_image(&image),
             Ok(Some(image)) => {
                 self.publish_image(&image);
-                self.cluster.shard_applied(self.shard, image.version());
+                self.cluster.shard_applied(self.shard, image.end_offset());
             }
             Ok(None) => {}
             Err(reason) => self.fail_node(reason),
@@ -236,7 +236,7 @@ impl<S: Storage> Broker<S> {
                     self.drive_controller();
                 }
                 MembershipEvent::Stopped => {
-                    self.cluster.leave();
+                    self.cluster.complete_shutdown();
                     self.broadcast(|| ShardMessage::ShutdownAllowed);
                 }
                 MembershipEvent::Failed(reason) => self.fail_node(reason),

@@ -154,7 +154,7 @@ impl<C: Chunk> Cluster<C> {
         self.membership.as_ref()?.disk_full_in_ms()
     }
 
-    pub(super) fn leave(&mut self) {
+    pub(super) fn complete_shutdown(&mut self) {
         self.is_shutdown_complete = true;
         self.region.stop();
     }
@@ -191,7 +191,7 @@ impl<S: Storage> Broker<S> {
 
     /// Whether the node has started up: it has metadata and, if it is a broker, is unfenced and has its initial users.
     pub fn has_joined(&self) -> bool {
-        let lacks_users = self.cluster.forwards.lacks_first_users(&self.image);
+        let lacks_users = self.cluster.forwards.lacks_bootstrap_users(&self.image);
         self.is_ready()
             && (!self.settings.cluster().is_broker || (self.image.is_unfenced(self.settings.node_id) && !lacks_users))
     }

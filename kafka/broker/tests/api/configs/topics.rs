@@ -106,7 +106,7 @@ fn errors_match_kafkas_and_change_nothing() {
     let config = |message| (ErrorCode::InvalidConfig, message);
     let request = |message| (ErrorCode::InvalidRequest, message);
     let good: Step<'_> = ("retention.ms", SET, Some("1"));
-    let version = cluster.world.brokers[0].image().version();
+    let version = cluster.world.brokers[0].image().end_offset();
     let replicas = "leader.replication.throttled.replicas";
     let replicas_format = format!(
         "{replicas} must be the literal '*' or a list of replicas in the following format: \
@@ -158,7 +158,7 @@ fn errors_match_kafkas_and_change_nothing() {
     assert_eq!(too_large.0, ErrorCode::InvalidConfig);
     assert_eq!(cluster.alter(TOPIC, "bad name", &[good]).0, ErrorCode::InvalidTopicException);
     assert_eq!(cluster.overrides("t"), pairs([("retention.ms", "7")]));
-    assert_eq!(cluster.world.brokers[0].image().version(), version, "nothing was written down");
+    assert_eq!(cluster.world.brokers[0].image().end_offset(), version, "nothing was written down");
 }
 
 #[test]

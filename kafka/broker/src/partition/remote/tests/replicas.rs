@@ -18,7 +18,7 @@ impl Rig {
         (state.isr, state.removing_replicas) = (vec![replicas[0]], removing.to_vec());
 
         let old = self.world.brokers[0].image();
-        let image = old.with(&[change], old.version() + 1).unwrap();
+        let image = old.with(&[change], old.end_offset() + 1).unwrap();
         let (partitions, topic) = (&mut self.world.brokers[0].partitions, image.topic_by_id(self.key.topic).unwrap());
         partitions.apply_partition_state(self.key, topic, CompressedBatchRules::of(&image, topic));
         image

@@ -109,7 +109,7 @@ impl Shard {
     }
 
     fn apply_without_driving(&mut self, records: &[Record]) {
-        self.image = self.image.with(records, self.image.version() + records.len() as i64).unwrap();
+        self.image = self.image.with(records, self.image.end_offset() + records.len() as i64).unwrap();
         let (image, partitions) = (&self.image, &mut self.partitions);
         let topic = image.topic_by_id(KEY.topic).unwrap();
 

@@ -41,23 +41,23 @@ pub(crate) trait Coordinator {
 
 /// The load state of a partition that the shard leads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Load {
+pub(crate) enum LoadState {
     /// Its records are being replayed.
     #[default]
-    Reading,
+    Loading,
     /// Its keys are served.
-    Done,
+    Active,
     /// It cannot be read, so its state is unknown, not empty.
     Failed,
 }
 
-impl Load {
+impl LoadState {
     /// Whether requests for the partition's keys can be served.
     pub(crate) fn check(self) -> Result<(), ErrorCode> {
         match self {
-            Load::Reading => Err(ErrorCode::CoordinatorLoadInProgress),
-            Load::Done => Ok(()),
-            Load::Failed => Err(ErrorCode::CoordinatorNotAvailable),
+            LoadState::Loading => Err(ErrorCode::CoordinatorLoadInProgress),
+            LoadState::Active => Ok(()),
+            LoadState::Failed => Err(ErrorCode::CoordinatorNotAvailable),
         }
     }
 }

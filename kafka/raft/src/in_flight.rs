@@ -30,7 +30,7 @@ pub(crate) enum RequestKind {
     BeginEpoch(i32),
     EndEpoch(i32),
     /// ApiVersions, to check that a voter is reachable at its new address.
-    Probe,
+    ApiVersions,
     /// A change to this node's own entry in the voter set.
     UpdateLocalVoter,
 }

@@ -34,7 +34,7 @@ pub(crate) fn is_backed_up(image: &MetadataImage) -> bool {
 }
 
 /// Returns the number of the request.
-pub(crate) fn request_point(controller: &mut Controller) -> u64 {
+pub(crate) fn request_restore_point(controller: &mut Controller) -> u64 {
     let mut plan = controller.plan();
     let number = plan.image().backup_number(REQUESTED).unwrap_or(0_u64) + 1;
     plan.set_backup(REQUESTED, Some(&number.to_string()));
@@ -54,7 +54,7 @@ impl<R> TopicDeletions<R> {
     /// Requests a restore point. `timeout_ms` is how long the client, or the broker that has forwarded `request`, waits.
     pub(crate) fn push_deletion(&mut self, controller: &mut Controller, request: R, timeout_ms: u64, now: Now) {
         let is_stale = controller.newest().lasting_backup_problem(now.wall_ms).is_some();
-        let number = request_point(controller);
+        let number = request_restore_point(controller);
         let wait_ms_max = if is_stale { STALE_WAIT_MS_MAX } else { DELETION_WAIT_MS_MAX };
         let deadline_ms = now.mono_ms + wait_ms_max.min(timeout_ms / 2);
         self.waiting.iter_mut().for_each(|earlier| earlier.deadline_ms = earlier.deadline_ms.min(deadline_ms));

@@ -55,9 +55,9 @@ pub(crate) struct MetadataReplica {
     /// The deleted topics that the snapshot of the previous run lists, and when to forget them.
     inherited_deletions: Option<(Arc<BTreeSet<Uuid>>, u64)>,
     /// A snapshot is due at once, to replace the log before it.
-    wants_replacement: bool,
+    is_snapshot_forced: bool,
     /// That snapshot, while it is being stored.
-    replacement: Option<OffsetAndEpoch>,
+    forced_snapshot: Option<OffsetAndEpoch>,
 }
 
 impl MetadataReplica {
@@ -113,8 +113,8 @@ impl MetadataReplica {
             deleted: Arc::default(),
             bytes_since_deleted: 0,
             inherited_deletions: inherited,
-            wants_replacement: false,
-            replacement: None,
+            is_snapshot_forced: false,
+            forced_snapshot: None,
         };
         replica.buffer_unapplied(&found.log);
         if let Some(id) = found.snapshot.as_ref().and_then(|(_, bytes)| snapshot::origin(bytes)) {
@@ -176,7 +176,7 @@ impl MetadataReplica {
                     // A Kafka controller exits when it replays a feature level that it does not support, even if a
                     // later record lowers it.
                     if was_finalized && !self.image().features().contains_key(RINGLOG_VERSION) {
-                        self.replace_log();
+                        self.force_snapshot();
                     }
                 }
                 self.on_records_applied(now)?;
@@ -228,23 +228,23 @@ impl MetadataReplica {
     }
 
     /// Makes a snapshot due at once, after which the log before that snapshot is deleted.
-    pub(crate) fn replace_log(&mut self) {
-        self.wants_replacement = true;
+    pub(crate) fn force_snapshot(&mut self) {
+        self.is_snapshot_forced = true;
     }
 
     /// Returns a snapshot to store, if enough has changed since the last one.
     pub(crate) fn take_snapshot(&mut self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let bytes_between = self.bytes_between_snapshots.unwrap_or(self.snapshot.1.max(SNAPSHOT_EVERY_BYTES));
         let is_due = self.bytes_since_snapshot >= bytes_between;
-        if !(is_due || self.wants_replacement) || self.is_in_transaction() || !self.replay.is_understood() {
+        if !(is_due || self.is_snapshot_forced) || self.is_in_transaction() || !self.replay.is_understood() {
             return None;
         }
         let end_offset = self.image().end_offset();
         let newest =
-            Some(self.snapshot.0).filter(|id| id.offset == end_offset && end_offset > 0 && self.wants_replacement);
+            Some(self.snapshot.0).filter(|id| id.offset == end_offset && end_offset > 0 && self.is_snapshot_forced);
         let id = newest.or_else(|| Some(self.quorum.snapshot_header(end_offset, 0)?.0))?;
-        if std::mem::take(&mut self.wants_replacement) {
-            self.replacement = Some(id);
+        if std::mem::take(&mut self.is_snapshot_forced) {
+            self.forced_snapshot = Some(id);
         }
 
         // A single node imports any partition directory of an unknown topic, including that of a deleted topic whose id
@@ -304,7 +304,7 @@ impl MetadataReplica {
         if id > self.snapshot.0 {
             self.quorum.delete_before(std::mem::replace(&mut self.snapshot, (id, size_bytes as usize)).0);
         }
-        if self.replacement.take_if(|it| *it == id).is_some() {
+        if self.forced_snapshot.take_if(|it| *it == id).is_some() {
             self.quorum.delete_before(id);
         }
     }

@@ -250,7 +250,7 @@ fn a_recovery_does_not_await_the_empty_replacement_of_a_lost_directory() {
 fn a_leader_is_not_unhealthy_because_its_only_follower_died() {
     let mut cluster = Cluster::new();
     for isr in [[1, 4], [2, 3], [2, 4]] {
-        cluster.sessions.note_unreachable(isr[0], &isr, 0);
+        cluster.sessions.mark_unreachable(isr[0], &isr, 0);
     }
     assert_eq!(cluster.sessions.unhealthy(), [1, 2]);
     cluster.kill(&[4]);
@@ -260,7 +260,7 @@ fn a_leader_is_not_unhealthy_because_its_only_follower_died() {
 #[test]
 fn a_failover_skips_an_unreachable_broker() {
     let mut cluster = Cluster::new();
-    cluster.sessions.note_unreachable(2, &[1, 2, 3], 0);
+    cluster.sessions.mark_unreachable(2, &[1, 2, 3], 0);
     cluster.plan = cluster.plan.avoiding_unhealthy_brokers(&cluster.sessions);
     cluster.kill(&[1]);
     cluster.expect(3, &[2, 3], &[]);
@@ -299,7 +299,7 @@ fn sessions_last_longer_only_while_the_controller_is_overloaded() {
     assert_eq!([expiry_ms(0, 0), expiry_ms(60_000, 0), expiry_ms(0, 500)], [1_500, 6_000, 3_600].map(Some));
 
     let mut sessions = Cluster::new().sessions;
-    sessions.note_exited(2);
+    sessions.mark_exited(2);
     sessions.extend_for_overload(60_000, 0);
     assert_eq!((0..=30).flat_map(|check| sessions.expire(50 * check)).collect::<Vec<_>>(), [2]);
 }
@@ -308,7 +308,7 @@ fn sessions_last_longer_only_while_the_controller_is_overloaded() {
 fn unhealthy_brokers_get_new_replicas_only_if_needed_and_never_lead() {
     let mut cluster = Cluster::new();
     cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks.is_unwritable = true;
-    cluster.sessions.note_unreachable(3, &[1, 2, 3], 0);
+    cluster.sessions.mark_unreachable(3, &[1, 2, 3], 0);
     cluster.plan = cluster.plan.avoiding_unhealthy_brokers(&cluster.sessions);
     for factor in [2, 4] {
         let layout = Layout::Count { partitions: Some(8), replication_factor: Some(factor) };

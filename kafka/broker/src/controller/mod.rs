@@ -142,7 +142,7 @@ impl Controller {
         if self.newest.cluster_id().is_none() {
             plan.assign_cluster_id(&mut || self.random.draw());
         }
-        plan.register_only_broker(Uuid::ZERO);
+        plan.register_single_node_broker(Uuid::ZERO);
         self.stage(plan);
     }
 

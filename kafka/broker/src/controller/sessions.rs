@@ -94,14 +94,14 @@ impl Sessions {
     }
 
     /// The process of a broker is gone, so overload does not explain its silence.
-    pub(crate) fn note_exited(&mut self, broker: i32) {
+    pub(crate) fn mark_exited(&mut self, broker: i32) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
             session.has_exited = true;
         }
     }
 
     /// A leader has reported that none of its followers fetches.
-    pub(crate) fn note_unreachable(&mut self, broker: i32, isr: &[i32], now_ms: u64) {
+    pub(crate) fn mark_unreachable(&mut self, broker: i32, isr: &[i32], now_ms: u64) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
             let only_follower = isr.iter().copied().find(|id| *id != broker && isr.len() == 2);
             let is_first = session.unreachable_until_ms <= now_ms;

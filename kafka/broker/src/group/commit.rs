@@ -113,7 +113,7 @@ impl GroupCoordinator {
         let checked = self.check_commit(request).and_then(|()| self.check_size(request, &written));
         match checked.and_then(|()| self.reserve_offsets(request, &mut reply, &mut written)) {
             Ok(reserved) => {
-                let mut group = self.take_or_new(&request.group);
+                let mut group = self.take_or_create_group(&request.group);
                 group.commit(&mut self.cx, to, request, reply, written, reserved);
                 self.groups.insert(group.id.clone(), group);
             }

@@ -12,7 +12,7 @@ use super::share::change::Changes;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
-use crate::coordinator::Load;
+use crate::coordinator::LoadState;
 use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::MetadataImage;
 use crate::metadata::OFFSETS_TOPIC;
@@ -39,7 +39,7 @@ pub(crate) struct GroupCoordinator {
     /// them.
     pub(super) deleting: HashMap<Incarnation, Group>,
     /// Partitions of `__consumer_offsets` on this shard.
-    pub(super) partitions: BTreeMap<i32, Load>,
+    pub(super) partitions: BTreeMap<i32, LoadState>,
     /// The partition count of `__consumer_offsets`, or 0 while that topic does not exist.
     pub(super) partition_count: i32,
     /// The topics that were deleted while a partition was loading, by partition.
@@ -81,7 +81,7 @@ impl GroupCoordinator {
     }
 
     /// Makes a new coordinator share its memory limits for members and offsets with the node's other shards.
-    pub(crate) fn sharing_memory(mut self, meters: &crate::quota::Meters) -> Self {
+    pub(crate) fn with_shared_memory_limits(mut self, meters: &crate::quota::Meters) -> Self {
         self.cx.memory.pool.share(&meters.member_bytes);
         self.cx.offset_memory.share(&meters.offset_bytes);
         self
@@ -208,7 +208,7 @@ impl GroupCoordinator {
             }
             Continuation::Commit { ticket, written, reply, producer_id, .. } => {
                 if let (Some(producer_id), Some(partition), Ok(())) = (producer_id, self.partition_of(&id), result) {
-                    written.iter().for_each(|it| self.note_pending_offset(partition, producer_id, &id, &it.at));
+                    written.iter().for_each(|it| self.track_pending_offset(partition, producer_id, &id, &it.at));
                 }
 
                 // A transactional commit waits for transaction verification (KIP-890). If its topic was deleted
@@ -277,7 +277,7 @@ impl GroupCoordinator {
     }
 
     /// Removes a group from the map, or creates it. The caller must insert it again.
-    pub(super) fn take_or_new(&mut self, id: &GroupId) -> Group {
+    pub(super) fn take_or_create_group(&mut self, id: &GroupId) -> Group {
         self.groups.remove(id).unwrap_or_else(|| self.new_group(id.clone()))
     }
 

@@ -10,7 +10,7 @@ use super::share::state::ShareGroup;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
-use crate::coordinator::Load;
+use crate::coordinator::LoadState;
 use protocol::ErrorCode;
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ impl GroupCoordinator {
         tracing::warn!(group = %group.id, ?error, "a deletion was not stored");
 
         // The partition may have been unloaded by now, or be loading the group from the log again.
-        if self.partitions.get(&group.partition) != Some(&Load::Done) {
+        if self.partitions.get(&group.partition) != Some(&LoadState::Active) {
             return;
         }
         match self.groups.get_mut(&group.id) {
@@ -145,12 +145,12 @@ impl GroupCoordinator {
     pub(crate) fn on_topic_deleted(&mut self, now: Now, topic: &str) {
         self.cx.now = now;
         for (&partition, load) in &self.partitions {
-            if *load == Load::Reading {
+            if *load == LoadState::Loading {
                 self.topics_deleted_during_load.entry(partition).or_default().insert(topic.into());
             }
         }
         for group in self.groups.values_mut() {
-            if self.partitions.get(&group.partition) == Some(&Load::Done) {
+            if self.partitions.get(&group.partition) == Some(&LoadState::Active) {
                 group.drop_topic(&mut self.cx, topic);
             }
         }

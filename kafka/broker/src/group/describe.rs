@@ -78,7 +78,7 @@ impl DescribeError {
 
 impl GroupCoordinator {
     /// The description of `group`, or the reason why there is none.
-    pub(crate) fn explain<T>(
+    pub(crate) fn description_or_error<T>(
         &self,
         group: &GroupId,
         described: Result<Option<T>, ErrorCode>,

@@ -11,7 +11,7 @@ use super::state::{Group, GroupKind};
 use super::streams::state::StreamsGroup;
 use super::timers::Timer;
 use crate::Now;
-use crate::coordinator::Load;
+use crate::coordinator::LoadState;
 use protocol::{DecodeError, ErrorCode};
 
 impl GroupCoordinator {
@@ -24,7 +24,7 @@ impl GroupCoordinator {
     /// [`GroupCoordinator::finish_load`].
     pub(crate) fn begin_load(&mut self, partition: i32) {
         let early = marks::injected_bug!("broker: serve groups while they load");
-        self.partitions.insert(partition, if early { Load::Done } else { Load::Reading });
+        self.partitions.insert(partition, if early { LoadState::Active } else { LoadState::Loading });
     }
 
     /// Applies one record of a loading partition. Records must come in log order.
@@ -74,7 +74,7 @@ impl GroupCoordinator {
     /// Completes the load of a partition: its groups are served, and their members' sessions restart.
     pub(crate) fn finish_load(&mut self, now: Now, partition: i32) {
         self.cx.now = now;
-        self.partitions.insert(partition, Load::Done);
+        self.partitions.insert(partition, LoadState::Active);
         self.drop_topics_deleted_during_load(partition);
         for group in self.groups.values_mut().filter(|g| g.partition == partition) {
             group.charge_all_to(&self.cx.memory);

@@ -26,7 +26,7 @@ impl GroupCoordinator {
             let (key, value) = (record.key.unwrap_or_default(), record.value.filter(|_| !is_gone));
             let taken = match batch.is_transactional().then(|| records::decode(key, value)) {
                 Some(Ok(DecodedRecord::Offset { group, at, committed: Some(committed) })) => {
-                    self.note_pending_offset(partition, batch.producer_id(), &group, &at);
+                    self.track_pending_offset(partition, batch.producer_id(), &group, &at);
                     self.replayed_group(&group, partition).offsets.add_pending_transactional(
                         at,
                         batch.producer_id(),

@@ -30,7 +30,7 @@ use std::sync::Arc;
 pub(crate) enum GroupEvent {
     Append(Append),
     /// An operation for the share coordinator, with the token for its result.
-    Persist(u64, ShareKey, Operation),
+    ShareStateOperation(u64, ShareKey, Operation),
     Respond(Origin, Header, Reply),
     /// The result of a [`Groups::query`] that had to wait.
     QueryResult(ReplyTo, GroupResult),
@@ -65,7 +65,7 @@ impl Groups {
         let seed = u128::from(settings.incarnation) << 64 | u128::from(me.0);
         Self {
             coordinator: GroupCoordinator::new(GroupSettings::of_shard(settings, shards), seed, Now::default())
-                .sharing_memory(&settings.security.meters),
+                .with_shared_memory_limits(&settings.security.meters),
             waiting: HashMap::new(),
             held: HashMap::new(),
             commits: BTreeMap::new(),
@@ -75,7 +75,7 @@ impl Groups {
     }
 
     /// Issues a ticket for a reply that may come later.
-    fn wait(&mut self, waiting: Waiting) -> RequestTicket {
+    fn issue_ticket(&mut self, waiting: Waiting) -> RequestTicket {
         self.next_ticket += 1;
         let ticket = RequestTicket(self.next_ticket);
         self.waiting.insert(ticket, waiting);
@@ -87,18 +87,18 @@ impl Groups {
         if request.header.key == ApiKey::OffsetCommit {
             self.commits.entry(request.origin).or_default();
         }
-        self.wait(Waiting::Request(request.origin, request.header.clone()))
+        self.issue_ticket(Waiting::Request(request.origin, request.header.clone()))
     }
 
     /// Holds a classic heartbeat for at most `ms`.
     pub(crate) fn hold(&mut self, request: &Request<impl Chunk>, heartbeat: HeartbeatRequest, ms: u64) {
         let ticket = self.register(request);
         self.coordinator.hold(ticket, heartbeat, ms);
-        self.note_hold(request.origin, ticket);
+        self.track_held_heartbeat(request.origin, ticket);
     }
 
     /// Records the connection of a heartbeat if the coordinator is holding it.
-    pub(crate) fn note_hold(&mut self, origin: Origin, ticket: RequestTicket) {
+    pub(crate) fn track_held_heartbeat(&mut self, origin: Origin, ticket: RequestTicket) {
         if self.coordinator.is_held(ticket) {
             self.held.insert((origin.shard, origin.conn), ticket);
         }
@@ -116,11 +116,11 @@ impl Groups {
         let result = match query {
             GroupQuery::Fetch(query) => return self.fetch_offsets_in_order(ticket, query),
             GroupQuery::Describe { group, operations } => {
-                let described = self.coordinator.explain(&group, self.coordinator.describe(&group));
+                let described = self.coordinator.description_or_error(&group, self.coordinator.describe(&group));
                 GroupResult::Described { group, operations, described }
             }
             GroupQuery::DescribeShare { group, operations } => {
-                let described = self.coordinator.explain(&group, self.coordinator.describe_share(&group));
+                let described = self.coordinator.description_or_error(&group, self.coordinator.describe_share(&group));
                 GroupResult::DescribedShare { group, operations, described }
             }
             GroupQuery::SharePartitions { group, topics } => {
@@ -129,15 +129,17 @@ impl Groups {
                 GroupResult::SharePartitions { group, is_for_all_topics, topics }
             }
             GroupQuery::DescribeConsumer { group, operations } => {
-                let described = self.coordinator.explain(&group, self.coordinator.describe_consumer(&group));
+                let described =
+                    self.coordinator.description_or_error(&group, self.coordinator.describe_consumer(&group));
                 GroupResult::DescribedConsumer { group, operations, described }
             }
             GroupQuery::DescribeStreams { group, operations, wants_description } => {
-                let described = self.coordinator.explain(&group, self.coordinator.describe_streams(&group));
+                let described =
+                    self.coordinator.description_or_error(&group, self.coordinator.describe_streams(&group));
                 GroupResult::DescribedStreams { group, operations, wants_description, described }
             }
             GroupQuery::Delete(group) => {
-                let waits = self.wait(Waiting::Delete(ticket, group.clone()));
+                let waits = self.issue_ticket(Waiting::Delete(ticket, group.clone()));
                 self.coordinator.delete_group(now, waits, &group);
                 return None;
             }
@@ -159,7 +161,7 @@ impl Groups {
 
         let Some(output) = self.coordinator.poll_output() else {
             let (token, key, operation) = self.coordinator.share_changes.unsent.pop_front()?;
-            return Some(GroupEvent::Persist(token, key, operation));
+            return Some(GroupEvent::ShareStateOperation(token, key, operation));
         };
         Some(match output {
             GroupOutput::Reply { to, reply } => self.route_reply(to, reply),

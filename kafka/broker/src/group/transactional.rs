@@ -19,7 +19,7 @@ pub(crate) struct InTransaction {
 
 impl GroupCoordinator {
     /// Records that the producer's next marker in this partition of `__consumer_offsets` applies to this offset.
-    pub(super) fn note_pending_offset(
+    pub(super) fn track_pending_offset(
         &mut self,
         partition: i32,
         producer_id: i64,

@@ -34,7 +34,7 @@ impl Membership {
     }
 
     /// Reads the controller's verdict on this node's clock from a heartbeat response.
-    pub(super) fn on_clock_verdict(&mut self, outcome: &Outcome<impl Chunk>, now_ms: u64) {
+    pub(super) fn on_clock_comparison(&mut self, outcome: &Outcome<impl Chunk>, now_ms: u64) {
         if outcome.read(BrokerHeartbeatResponse::decode).is_ok_and(|it| it.error_code == ErrorCode::None.code())
             && let Ok(verdict) = outcome.read(|body, _| TimedResponse::decode_verdict(body))
         {
@@ -45,7 +45,7 @@ impl Membership {
 }
 
 /// Adds a reading of this node's clocks to a heartbeat.
-pub(super) fn with_reading(heartbeat: Call, reading: Reading) -> Call {
+pub(super) fn with_clock_reading(heartbeat: Call, reading: Reading) -> Call {
     with_field(heartbeat, move |body| reading.append_to(body))
 }
 

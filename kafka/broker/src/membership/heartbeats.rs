@@ -70,11 +70,11 @@ impl Membership {
                     ". This node has no metadata, so it votes only in a new cluster: start the other voters{hints}"
                 );
             }
-            if let Some((end, witness)) =
+            if let Some((end, node)) =
                 self.replica.quorum.unfetched_committed_end().zip(self.sender_checks.most_advanced_node)
             {
                 hints = format!(
-                    ". Node {witness} has committed metadata up to offset {} in epoch {}, which this node lacks, so it votes only \
+                    ". Node {node} has committed metadata up to offset {} in epoch {}, which this node lacks, so it votes only \
                      for a node that has it. Start all voters. If they were restored or formatted again, see `ringlog cluster \
                      recover --help`{hints}",
                     end.offset, end.epoch
@@ -107,7 +107,7 @@ impl Membership {
         } else if lifecycle.epoch.is_some() && lifecycle.is_due(image, cluster, timer) {
             let heartbeat =
                 lifecycle.heartbeat_request(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
-            let heartbeat = super::clock::with_reading(heartbeat, self.clock.reading(self.system));
+            let heartbeat = super::clock::with_clock_reading(heartbeat, self.clock.reading(self.system));
             // The log directories' generation counters let the controller detect a directory that was restored from an
             // old copy. A single node sends none: its metadata log would be restored together with its partitions, and
             // reveal nothing.

@@ -46,7 +46,7 @@ pub(crate) enum MembershipCall {
     Quorum(raft::RequestId, ApiKey),
     Registration,
     /// The registration of a node that has the same id as the active controller at this address.
-    Duplicate(Address),
+    DuplicateRegistration(Address),
     ControllerRegistration,
     Heartbeat,
     Probe(Peer),
@@ -184,7 +184,7 @@ impl Membership {
         match input {
             ClusterInput::Disk(read) => self.replica.quorum.handle_disk(now.into(), read),
             ClusterInput::SnapshotStored(id, size_bytes) => self.replica.snapshot_stored(id, size_bytes),
-            ClusterInput::MetadataFilesLost => self.replica.replace_log(),
+            ClusterInput::MetadataFilesLost => self.replica.force_snapshot(),
             ClusterInput::MetadataDiskFull => self.is_log_full = true,
             ClusterInput::Leave => self.lifecycle.begin_controlled_shutdown(now.mono_ms),
             _ => unreachable!("the input is for another machine"),
@@ -200,7 +200,7 @@ impl Membership {
         cluster: &ClusterSettings,
     ) -> Result<(), String> {
         if matches!(call, MembershipCall::Heartbeat) {
-            self.on_clock_verdict(outcome, now.mono_ms);
+            self.on_clock_comparison(outcome, now.mono_ms);
         }
         match call {
             MembershipCall::Quorum(id, key) => self.on_quorum_response(now, id, key, outcome),
@@ -208,7 +208,7 @@ impl Membership {
                 let response = outcome.read(BrokerRegistrationResponse::decode);
                 self.lifecycle.handle_registration_response(response, self.replica.image(), cluster, now.mono_ms)?;
             }
-            MembershipCall::Duplicate(at) => return Err(self.duplicate_id_message(&at)),
+            MembershipCall::DuplicateRegistration(at) => return Err(self.duplicate_id_message(&at)),
             // The response is ignored, because the committed metadata shows whether the registration succeeded.
             MembershipCall::ControllerRegistration => {}
             MembershipCall::Heartbeat => {

@@ -307,7 +307,7 @@ impl Membership {
                             &at,
                             Channel::Heartbeats,
                             call,
-                            MembershipCall::Duplicate(at.clone()),
+                            MembershipCall::DuplicateRegistration(at.clone()),
                             deadline_ms,
                         );
                     }
@@ -354,7 +354,7 @@ impl Membership {
         if let (Some(id), Some(previous_controller)) = (predecessor, &self.controller)
             && cx.links.is_connection_refused(previous_controller)
         {
-            controller.sessions.note_exited(id);
+            controller.sessions.mark_exited(id);
         }
         // Brokers that are not voters must first discover this controller. While slow disks extend the quorum's
         // timeouts, that takes longer, so their sessions are extended too.
@@ -366,7 +366,7 @@ impl Membership {
             plan.abort_transaction();
         }
         plan.bootstrap();
-        plan.register_only_broker(self.lifecycle.incarnation);
+        plan.register_single_node_broker(self.lifecycle.incarnation);
         plan.activate();
         controller.stage(plan);
         self.next_preferred_election_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));

@@ -357,7 +357,7 @@ impl<S: Storage> Broker<S> {
         self.controller_host.controller = None;
         self.controller_host.uncommitted.handle_resignation();
         for waiter in self.controller_host.take(|_| true) {
-            self.resolve(waiter, Err(ErrorCode::NotController));
+            self.complete_pending_change(waiter, Err(ErrorCode::NotController));
         }
         for (request, planner) in self.controller_host.topic_deletions.take_all() {
             match self.controller_host.envelopes.remove(&request.origin) {
@@ -375,7 +375,7 @@ impl<S: Storage> Broker<S> {
         // Until the backup's next restore point, a restore would treat the deleted topic as one that still exists.
         let is_deletion = request.header.key == ApiKey::DeleteTopics && topic_deletions::is_backed_up(&self.image);
         if let Some(controller) = self.controller_host.controller().filter(|_| is_deletion) {
-            topic_deletions::request_point(controller);
+            topic_deletions::request_restore_point(controller);
             self.drive_controller();
         }
     }
@@ -393,7 +393,7 @@ impl<S: Storage> Broker<S> {
                 ControllerOutput::Done { ticket, result } => {
                     self.controller_host.uncommitted.handle_done(ticket, result);
                     for waiter in self.controller_host.take(|waiting| waiting.ticket == ticket) {
-                        self.resolve(waiter, result);
+                        self.complete_pending_change(waiter, result);
                     }
                 }
             }
@@ -402,7 +402,7 @@ impl<S: Storage> Broker<S> {
 
     /// Sends the response of a change that was committed, has failed or has timed out. NOT_CONTROLLER goes in the
     /// envelope, so that the forwarding broker retries.
-    fn resolve(
+    fn complete_pending_change(
         &mut self,
         PendingChange { origin, header, mut response, .. }: PendingChange,
         result: Result<(), ErrorCode>,
@@ -430,7 +430,7 @@ impl<S: Storage> Broker<S> {
         }
         if self.controller_host.deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
             for waiter in self.controller_host.take(|waiting| waiting.deadline_ms <= now_ms) {
-                self.resolve(waiter, Err(ErrorCode::RequestTimedOut));
+                self.complete_pending_change(waiter, Err(ErrorCode::RequestTimedOut));
             }
         }
 

@@ -108,7 +108,7 @@ impl<S: Storage> Broker<S> {
         while let Some(event) = self.coordinators.groups.poll_event(self.now, &self.image) {
             match event {
                 GroupEvent::Append(append) => self.append_for(CoordinatorType::Groups, append),
-                GroupEvent::Persist(token, key, operation) => {
+                GroupEvent::ShareStateOperation(token, key, operation) => {
                     self.persister.submit(self.now, Caller::Group(token), key, operation)
                 }
                 GroupEvent::Respond(origin, header, reply) => {

@@ -5,7 +5,7 @@ use super::limits::{ENTRIES_MEMORY_DIVISOR, ENTRIES_RESERVE_DIVISOR};
 use super::log::StateLog;
 use super::persister::Job;
 use super::{Operation, StateResult, has_exact_epochs};
-use crate::coordinator::{Append, Coordinator, Load};
+use crate::coordinator::{Append, Coordinator, LoadState};
 use crate::io::{Now, Timer};
 use crate::memory::{MemoryLimit, Pool};
 use crate::metadata::region::RegionRole;
@@ -54,7 +54,7 @@ enum Pruning {
 
 #[derive(Debug, Default)]
 struct Partition {
-    load: Load,
+    load: LoadState,
     log: StateLog,
     /// Records up to this sequence number are committed or abandoned.
     settled: u64,
@@ -216,7 +216,7 @@ impl Coordinator for ShareCoordinator {
         }
 
         let is_deleted = |id| new.topic_by_id(id).is_none() && old.topic_by_id(id).is_some();
-        for (index, partition) in self.partitions.iter_mut().filter(|(_, it)| it.load == Load::Done) {
+        for (index, partition) in self.partitions.iter_mut().filter(|(_, it)| it.load == LoadState::Active) {
             partition.log.delete_topics(&is_deleted, now.wall_ms);
             self.dirty.insert(*index);
         }
@@ -230,7 +230,7 @@ impl Coordinator for ShareCoordinator {
     }
 
     fn replay(&mut self, partition: i32, batch: &BatchView<'_>) {
-        if let Some(loading) = self.partitions.get_mut(&partition).filter(|it| it.load == Load::Reading)
+        if let Some(loading) = self.partitions.get_mut(&partition).filter(|it| it.load == LoadState::Loading)
             && let Err(error) = loading.log.replay(batch)
         {
             let offset = batch.base_offset();
@@ -240,13 +240,13 @@ impl Coordinator for ShareCoordinator {
                 error,
                 "invalid record in {SHARE_STATE_TOPIC}; its share partitions are not served"
             );
-            loading.load = Load::Failed;
+            loading.load = LoadState::Failed;
         }
     }
 
     fn finish_load(&mut self, now: Now, partition: i32) {
-        if let Some(loaded) = self.partitions.get_mut(&partition).filter(|it| it.load == Load::Reading) {
-            loaded.load = Load::Done;
+        if let Some(loaded) = self.partitions.get_mut(&partition).filter(|it| it.load == LoadState::Loading) {
+            loaded.load = LoadState::Active;
             loaded.prune_ms = now.mono_ms + self.prune_interval_ms;
             self.wake_ms = self.wake_ms.min(loaded.prune_ms);
         }
@@ -254,7 +254,7 @@ impl Coordinator for ShareCoordinator {
 
     fn fail_load(&mut self, _: Now, partition: i32, fault: &ReadFault) {
         tracing::error!(partition, ?fault, "{SHARE_STATE_TOPIC} cannot be read; its share partitions are not served");
-        self.partitions.entry(partition).and_modify(|it| it.load = Load::Failed);
+        self.partitions.entry(partition).and_modify(|it| it.load = LoadState::Failed);
     }
 
     fn unload(&mut self, _: Now, partition: i32) {
@@ -295,7 +295,7 @@ impl Coordinator for ShareCoordinator {
         }
 
         let mut timer = Timer::new(now);
-        for (index, partition) in self.partitions.iter_mut().filter(|(_, it)| it.load == Load::Done) {
+        for (index, partition) in self.partitions.iter_mut().filter(|(_, it)| it.load == LoadState::Active) {
             while let Some(waiter) = partition.waiters.pop_front_if(|waiter| timer.is_due(waiter.deadline_ms)) {
                 self.completed.push((waiter.job, Err(ErrorCode::CoordinatorNotAvailable)));
             }

@@ -8,7 +8,7 @@ use super::settings::TxnSettings;
 use super::state::TxnId;
 use crate::Now;
 use crate::controller::producer_ids::Block;
-use crate::coordinator::Load;
+use crate::coordinator::LoadState;
 use crate::group::memory::OversizedNameBudget;
 use crate::group::offsets::TopicPartition;
 use crate::memory::Pool;
@@ -67,7 +67,7 @@ pub(crate) struct TxnCoordinator {
     pub(crate) partition_count: i32,
     /// The time of the current call.
     pub(super) now: Now,
-    pub(super) partitions: BTreeMap<i32, Load>,
+    pub(super) partitions: BTreeMap<i32, LoadState>,
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
     /// The memory budget for oversized transactional id strings.

@@ -32,7 +32,7 @@ pub(super) struct Entry {
     /// Oldest first. Only the last one may still be unsubmitted.
     pub(super) writes: VecDeque<Write>,
     /// When the ongoing transaction times out, in monotonic milliseconds.
-    pub(super) abort_ms: u64,
+    pub(super) timeout_deadline_ms: u64,
     /// The progress of the transaction's markers. It is set while the durable state is `PrepareCommit` or
     /// `PrepareAbort`.
     pub(super) pending_markers: Option<Box<PendingMarkers>>,
@@ -56,7 +56,7 @@ impl Entry {
             partition,
             durable_state,
             writes,
-            abort_ms: 0,
+            timeout_deadline_ms: 0,
             pending_markers: None,
             _id_charge,
             charge,

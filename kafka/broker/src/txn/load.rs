@@ -5,7 +5,7 @@ use super::entry::Entry;
 use super::record;
 use super::state::TxnId;
 use crate::Now;
-use crate::coordinator::Load;
+use crate::coordinator::LoadState;
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Limits};
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ impl TxnCoordinator {
     /// This shard has become a partition's leader. [`TxnCoordinator::replay`] its whole log, then call
     /// [`TxnCoordinator::finish_load`].
     pub(crate) fn begin_load(&mut self, partition: i32) {
-        self.partitions.insert(partition, Load::Reading);
+        self.partitions.insert(partition, LoadState::Loading);
     }
 
     /// Applies the next batch of a partition that is loading.
@@ -22,7 +22,7 @@ impl TxnCoordinator {
     /// An error takes the partition out of service: skipping a record could reissue an old producer epoch, or abort a
     /// committed transaction.
     pub(crate) fn replay(&mut self, partition: i32, batch: &BatchView<'_>) -> Result<(), String> {
-        if batch.is_control() || self.partitions.get(&partition) != Some(&Load::Reading) {
+        if batch.is_control() || self.partitions.get(&partition) != Some(&LoadState::Loading) {
             return Ok(());
         }
         let mut read = || -> Result<(), Box<dyn std::error::Error>> {
@@ -52,15 +52,16 @@ impl TxnCoordinator {
     /// keep the rest of their timeout.
     pub(crate) fn finish_load(&mut self, now: Now, partition: i32) {
         self.now = now;
-        let Some(load @ Load::Reading) = self.partitions.get_mut(&partition) else { return };
-        *load = Load::Done;
+        let Some(load @ LoadState::Loading) = self.partitions.get_mut(&partition) else { return };
+        *load = LoadState::Active;
         let mut prepared = BTreeSet::new();
         for (id, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.partition == partition) {
             let Some(txn) = &entry.durable_state else { continue };
 
             // The log has wall-clock times, but timers run on the monotonic clock.
             let elapsed_ms = now.wall_ms.saturating_sub(txn.started_ms).max(0);
-            entry.abort_ms = now.mono_ms + i64::from(txn.timeout_ms).saturating_sub(elapsed_ms).max(0).unsigned_abs();
+            entry.timeout_deadline_ms =
+                now.mono_ms + i64::from(txn.timeout_ms).saturating_sub(elapsed_ms).max(0).unsigned_abs();
             prepared.extend(txn.state.is_prepared().then(|| id.clone()));
         }
 
@@ -74,7 +75,7 @@ impl TxnCoordinator {
     /// Takes a partition that cannot be read out of service.
     pub(crate) fn fail_load(&mut self, partition: i32) {
         self.unload(partition);
-        self.partitions.insert(partition, Load::Failed);
+        self.partitions.insert(partition, LoadState::Failed);
     }
 
     /// This shard no longer leads a partition. Waiting requests fail with NOT_COORDINATOR.

@@ -5,7 +5,7 @@ use super::coordinator::{TxnCoordinator, TxnOutput};
 use super::decide::{DecisionContext, fence_and_abort};
 use super::state::{State, TxnId};
 use crate::Now;
-use crate::coordinator::Load;
+use crate::coordinator::LoadState;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
 
@@ -83,13 +83,13 @@ impl TxnCoordinator {
         let due = self.ids_where(|_, entry| {
             // The maximum timeout marks a two-phase commit, which an external coordinator decides (KIP-939).
             entry.newest_state().is_some_and(|it| it.state == State::Ongoing && it.timeout_ms != i32::MAX)
-                && (entry.abort_ms < self.now.mono_ms || self.settings.is_read_only)
-                && self.partitions.get(&entry.partition) == Some(&Load::Done)
+                && (entry.timeout_deadline_ms < self.now.mono_ms || self.settings.is_read_only)
+                && self.partitions.get(&entry.partition) == Some(&LoadState::Active)
         });
         for id in due {
             let entry = &self.entries[&id];
             let Some(ongoing) = entry.newest_state() else { continue };
-            if entry.abort_ms < self.now.mono_ms {
+            if entry.timeout_deadline_ms < self.now.mono_ms {
                 tracing::info!(
                     "the transaction of {id:?} is aborted: its transaction.timeout.ms of {} has expired",
                     ongoing.timeout_ms

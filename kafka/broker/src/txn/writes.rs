@@ -38,7 +38,7 @@ impl TxnCoordinator {
         // The timeout runs from the transaction's first partition. Adding more does not extend it.
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
         if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest_state().filter(is_open).is_none()) {
-            entry.abort_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
+            entry.timeout_deadline_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
         }
 
         // Each record holds the full state, so an unsubmitted one is replaced. Its responses then wait for the new

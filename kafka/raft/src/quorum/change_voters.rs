@@ -167,7 +167,7 @@ impl Quorum {
     }
 
     /// Continues a voter change with the voter's ApiVersions response, or with `None` if the probe failed.
-    pub(super) fn on_probed(&mut self, versions: Option<&ApiVersionsResponse<'_>>) {
+    pub(super) fn on_api_versions_response(&mut self, versions: Option<&ApiVersionsResponse<'_>>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let probing = leader.change.take_if(|change| matches!(change.step, Step::Probe(_)));
         if let Some(Change { requester, step: Step::Probe(voter) }) = probing {
@@ -318,7 +318,7 @@ impl Quorum {
             client_software_name: "ringlog".into(),
             client_software_version: protocol::build::VERSION.into(),
         };
-        self.send(RequestKind::Probe, to, Request::ApiVersions(request));
+        self.send(RequestKind::ApiVersions, to, Request::ApiVersions(request));
         Ok(Step::Probe(voter))
     }
 

@@ -65,14 +65,19 @@ impl Quorum {
         origin: &Origin,
         request: &BeginQuorumEpochRequest<'_>,
     ) -> Result<(), ErrorCode> {
-        let claim = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
+        let partition_request = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
         let endpoints = Endpoints::new(request.leader_endpoints.iter().map(|at| (&*at.name, &*at.host, at.port)));
-        let receiver = ReplicaKey { id: request.voter_id, directory_id: claim.voter_directory_id };
+        let receiver = ReplicaKey { id: request.voter_id, directory_id: partition_request.voter_directory_id };
 
         // Accept the sender as the leader even if the request was addressed to another directory id of this node.
-        let accepted = self.accept_leader(claim.leader_id, claim.leader_epoch, endpoints.unwrap_or_default());
+        let accepted = self.accept_leader(
+            partition_request.leader_id,
+            partition_request.leader_epoch,
+            endpoints.unwrap_or_default(),
+        );
         let error_code = accepted.and(self.check_receiver(receiver)).err().map_or(0, ErrorCode::code);
-        let leader = self.leader_for_claimant(origin, claim.leader_id, claim.leader_epoch);
+        let leader =
+            self.leader_for_epoch_response(origin, partition_request.leader_id, partition_request.leader_epoch);
         let partition =
             begin::PartitionResult { partition_index: 0, error_code, leader_id: leader.id, leader_epoch: leader.epoch };
         let response = BeginQuorumEpochResponse {
@@ -90,17 +95,22 @@ impl Quorum {
         origin: &Origin,
         request: &EndQuorumEpochRequest<'_>,
     ) -> Result<(), ErrorCode> {
-        let claim = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
+        let partition_request = metadata_partition!(request.topics).ok_or(ErrorCode::InvalidRequest)?;
         let endpoints = Endpoints::new(request.leader_endpoints.iter().map(|at| (&*at.name, &*at.host, at.port)));
-        let accepted = self.accept_leader(claim.leader_id, claim.leader_epoch, endpoints.unwrap_or_default());
+        let accepted = self.accept_leader(
+            partition_request.leader_id,
+            partition_request.leader_epoch,
+            endpoints.unwrap_or_default(),
+        );
 
         // The successors time out one after another, so that they do not split the vote.
-        let deadline_ms = self.clock.after(self.successor_backoff_ms(&claim.preferred_candidates));
+        let deadline_ms = self.clock.after(self.successor_backoff_ms(&partition_request.preferred_candidates));
         if let (Ok(()), Role::Follower(follower)) = (accepted, &mut self.role) {
             follower.on_leader_lost(deadline_ms);
         }
         let error_code = accepted.err().map_or(0, ErrorCode::code);
-        let leader = self.leader_for_claimant(origin, claim.leader_id, claim.leader_epoch);
+        let leader =
+            self.leader_for_epoch_response(origin, partition_request.leader_id, partition_request.leader_epoch);
         let partition =
             end::PartitionResult { partition_index: 0, error_code, leader_id: leader.id, leader_epoch: leader.epoch };
         let response = EndQuorumEpochResponse {
@@ -168,8 +178,8 @@ impl Quorum {
     }
 
     /// The leader to name in a response to BeginQuorumEpoch or EndQuorumEpoch. It is omitted if the sender claims to
-    /// lead the current epoch, because a Kafka controller terminates on seeing two leaders in one epoch (`guard.rs`).
-    fn leader_for_claimant(&self, origin: &Origin, id: i32, epoch: i32) -> CurrentLeader {
+    /// lead the current epoch, because a Kafka controller terminates on seeing two leaders in one epoch (`validate.rs`).
+    fn leader_for_epoch_response(&self, origin: &Origin, id: i32, epoch: i32) -> CurrentLeader {
         if epoch == self.election_state.epoch {
             CurrentLeader { epoch, id: -1, address: None }
         } else {

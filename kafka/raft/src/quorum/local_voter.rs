@@ -30,7 +30,7 @@ impl Quorum {
     /// A replica that has been in a committed voter set does not add itself again (KAFKA-19850).
     pub(super) fn update_wants_to_join(&mut self) {
         if self.wants_to_join {
-            let superseded = self.log.memberships_until(self.readmitted_at).len().saturating_sub(1);
+            let superseded = self.log.memberships_until(self.rejoin_high_watermark).len().saturating_sub(1);
             let mut committed =
                 self.log.memberships_until(self.high_watermark).iter().skip(superseded).flat_map(|then| &then.voters);
             self.wants_to_join = !committed.any(|voters| voters.contains(self.config.local));

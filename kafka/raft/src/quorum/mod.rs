@@ -29,7 +29,6 @@ mod describe;
 mod election;
 mod epoch;
 mod follow;
-mod guard;
 mod lead;
 mod local_voter;
 mod progress;
@@ -39,6 +38,7 @@ mod serve_fetch;
 mod serve_snapshot;
 mod storage;
 mod suspended;
+mod validate;
 
 use std::collections::VecDeque;
 
@@ -103,7 +103,7 @@ pub struct Quorum {
     held_replies: Vec<Effect>,
     effects: VecDeque<Effect>,
     /// The last [`Effect::Leader`].
-    announced: LeaderAndEpoch,
+    reported_leader: LeaderAndEpoch,
     /// Recently raised alarms, each with the time until which it is suppressed.
     alarms: Vec<(AlarmKind, u64)>,
     /// The number of leader discovery attempts. It selects the next peer, round-robin.
@@ -113,7 +113,7 @@ pub struct Quorum {
     wants_to_join: bool,
     /// The high watermark at the last call of [`Quorum::rejoin`], or -1. Having been removed from the voters before
     /// this offset does not prevent auto-join.
-    readmitted_at: i64,
+    rejoin_high_watermark: i64,
     shutdown: Shutdown,
 }
 
@@ -145,7 +145,7 @@ impl Quorum {
         let mut clock = Clock::new(now, config.seed);
         let mut quorum = Quorum {
             role: Role::Unattached { deadline_ms: clock.after_random(config.timeouts.election_ms) },
-            readmitted_at: -1,
+            rejoin_high_watermark: -1,
             wants_to_join: config.auto_join && !config.endpoints.is_empty(),
             config,
             clock,
@@ -168,7 +168,7 @@ impl Quorum {
             in_flight: InFlight::default(),
             held_replies: Vec::new(),
             effects: VecDeque::new(),
-            announced: LeaderAndEpoch::default(),
+            reported_leader: LeaderAndEpoch::default(),
             alarms: Vec::new(),
             discovery_count: 0,
             shutdown: Shutdown::NotRequested,
@@ -184,7 +184,7 @@ impl Quorum {
 
     /// The leader and epoch of the last [`Effect::Leader`].
     pub fn leader(&self) -> LeaderAndEpoch {
-        self.announced
+        self.reported_leader
     }
 
     /// The leader's address, to which registrations, heartbeats and forwarded requests are sent.
@@ -246,7 +246,7 @@ impl Quorum {
 
     /// Like [`Quorum::join`], but also if this replica has been removed from the voters.
     pub fn rejoin(&mut self, now: Now) {
-        self.readmitted_at = self.high_watermark;
+        self.rejoin_high_watermark = self.high_watermark;
         self.join(now);
     }
 
@@ -408,7 +408,7 @@ impl Quorum {
         // may append.
         let leader_id = self.election_state.leader_id.filter(|id| *id != self.config.local.id || self.may_append());
         let leader = LeaderAndEpoch { leader_id, epoch: self.election_state.epoch };
-        if std::mem::replace(&mut self.announced, leader) != leader {
+        if std::mem::replace(&mut self.reported_leader, leader) != leader {
             self.effects.push_back(Effect::Leader(leader));
         }
 

@@ -56,7 +56,9 @@ impl Quorum {
     fn on_response(&mut self, kind: RequestKind, from: Address, response: &Response<'_>) -> Result<(), AlarmKind> {
         match (kind, response) {
             _ if response.error() != ErrorCode::None => return self.on_error(kind, from, response.error()),
-            (RequestKind::Probe, Response::ApiVersions(versions)) => self.on_probed(Some(versions)),
+            (RequestKind::ApiVersions, Response::ApiVersions(versions)) => {
+                self.on_api_versions_response(Some(versions))
+            }
             (RequestKind::UpdateLocalVoter, _) => self.on_local_voter_updated(response),
             _ => return self.on_partition_response(kind, from, response),
         }
@@ -166,7 +168,7 @@ impl Quorum {
         self.in_flight.back_off(kind, self.clock.after(backoff_ms));
         match kind {
             RequestKind::Fetch => self.on_fetch_failed(),
-            RequestKind::Probe => self.on_probed(None),
+            RequestKind::ApiVersions => self.on_api_versions_response(None),
             _ => {}
         }
     }

@@ -7,9 +7,9 @@ use protocol::messages::fetch::{
 };
 use protocol::messages::{FetchRequest, FetchResponse};
 
-use super::guard::check_diverging;
 use super::role::Role;
 use super::storage::Completion;
+use super::validate::check_diverging;
 use super::{Origin, Quorum};
 use crate::disk::DiskOp;
 use crate::limits::{BATCH_BYTES_MAX, WAIT_MS_MAX, WAITING_FETCHES_MAX};

@@ -67,8 +67,8 @@ impl Plan {
         }
         drop(names);
         if old.is_none() && id != self.image.settings().node_id {
-            self.share_retention();
-            self.share_min_isr();
+            self.copy_retention_to_cluster_defaults();
+            self.copy_min_isr_to_cluster_defaults();
         }
 
         let old = self.image.broker(id);
@@ -109,7 +109,7 @@ impl Plan {
     pub fn register_controller(&mut self, new: RegisterControllerRecord<'static>) {
         if self.image.members().controllers.get(&new.controller_id) != Some(&new) {
             if new.controller_id != self.image.settings().node_id {
-                self.share_min_isr();
+                self.copy_min_isr_to_cluster_defaults();
             }
             self.push(new.into());
         }

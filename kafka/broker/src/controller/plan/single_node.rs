@@ -19,7 +19,7 @@ impl Plan {
     ///
     /// The previous process has exited, since this one holds its log directories, and no other replica can be ahead. So there is no
     /// session to wait for, and no election to hold.
-    pub(crate) fn register_only_broker(&mut self, incarnation_id: Uuid) {
+    pub(crate) fn register_single_node_broker(&mut self, incarnation_id: Uuid) {
         let before = self.image.clone();
         let (settings, me) = (before.settings(), before.settings().node_id);
         let can_replicate = settings.has_inter_broker_listener();
@@ -62,7 +62,7 @@ impl Plan {
     /// Before a second broker registers, copies the only broker's retention settings to the cluster-wide default if
     /// they retain more than the built-in default. Otherwise a new replica would delete those records, and make the
     /// others delete them once it leads.
-    pub(super) fn share_retention(&mut self) {
+    pub(super) fn copy_retention_to_cluster_defaults(&mut self) {
         let before = self.image.clone();
         if before.brokers() != [before.settings().node_id] || before.topics().all(|topic| topic.internal) {
             return;
@@ -88,7 +88,7 @@ impl Plan {
 
     /// Makes the only broker's `min.insync.replicas` cluster-wide before a peer registers, as eligible leader replicas require.
     /// Until then the controller and the leader read the same settings, so the operator may set it anywhere.
-    pub(super) fn share_min_isr(&mut self) {
+    pub(super) fn copy_min_isr_to_cluster_defaults(&mut self) {
         if !self.image.has_elr() {
             return;
         }
@@ -180,7 +180,7 @@ pub fn shared_image(private: MetadataImage) -> Option<MetadataImage> {
 /// changes.
 pub fn min_isr_batch(image: &MetadataImage) -> Option<Vec<u8>> {
     let mut plan = Plan::new(image.clone());
-    plan.share_min_isr();
+    plan.copy_min_isr_to_cluster_defaults();
     (!plan.records.is_empty()).then(|| {
         let mut out = Batches::new(image.end_offset(), image.quorum().epoch, NO_TIMESTAMP);
         out.data(plan.records, image.metadata_version());

@@ -104,7 +104,7 @@ impl ConsumerGroup {
     pub(crate) fn remove_member(&mut self, id: &MemberId) -> Option<ConsumerMember> {
         self.forget_metadata(id);
         let member = self.members.remove(id)?;
-        self.persistence.note_removed(id);
+        self.persistence.mark_removed(id);
         self.targets.remove(id);
         for partition in member.assigned_or_revoking() {
             self.owners.remove(&partition);

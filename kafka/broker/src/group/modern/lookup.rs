@@ -46,7 +46,7 @@ impl GroupCoordinator {
         state: Box<dyn ModernGroup>,
     ) -> Vec<GroupRecord> {
         let records = if self.groups.contains_key(id) { vec![group_tombstone(id)] } else { Vec::new() };
-        let mut group = self.take_or_new(id);
+        let mut group = self.take_or_create_group(id);
         assert!(group.kind.modern().is_none(), "a modern group is never converted to another modern type");
         if let Some(classic) = group.classic_mut() {
             classic.tear_down(&mut self.cx, ErrorCode::RebalanceInProgress);

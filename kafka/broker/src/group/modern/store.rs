@@ -60,7 +60,7 @@ pub(crate) struct PersistenceState {
 
 impl PersistenceState {
     /// A member was removed. Its tombstones are written again if an append fails.
-    pub(crate) fn note_removed(&mut self, id: &MemberId) {
+    pub(crate) fn mark_removed(&mut self, id: &MemberId) {
         self.removed_members.insert(id.clone());
     }
 

@@ -138,7 +138,7 @@ impl GroupCoordinator {
         id: &GroupId,
         apply: impl FnOnce(&mut ShareGroup, &mut Step<'_>) -> Option<DeferredReply>,
     ) {
-        let mut group = self.take_or_new(id);
+        let mut group = self.take_or_create_group(id);
         if matches!(group.kind, GroupKind::OffsetsOnly) {
             group.kind = GroupKind::Modern(Box::new(ShareGroup::initial()));
         }

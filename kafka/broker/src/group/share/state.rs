@@ -134,7 +134,7 @@ impl ModernGroup for ShareGroup {
             // An empty map keeps its first node.
             self.members = BTreeMap::new();
         }
-        self.persistence.note_removed(id);
+        self.persistence.mark_removed(id);
         step.records.extend(records::TYPES.member_tombstones(step.group, id));
         self.bump_epoch(step);
     }

@@ -132,7 +132,7 @@ impl StreamsGroup {
         self.put_metadata(id, Arc::default());
         self.put_current(id, Current::default());
         self.members.remove(id);
-        self.persistence.note_removed(id);
+        self.persistence.mark_removed(id);
 
         // An empty group is no longer charged for its tasks.
         if self.members.is_empty() {

@@ -61,7 +61,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 
     let ticket = broker.coordinators.groups.register(request);
     broker.coordinators.groups.coordinator.consumer_heartbeat(broker.now, ticket, heartbeat);
-    broker.coordinators.groups.note_hold(request.origin, ticket);
+    broker.coordinators.groups.track_held_heartbeat(request.origin, ticket);
     Ok(())
 }
 

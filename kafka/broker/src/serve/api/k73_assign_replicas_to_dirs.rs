@@ -28,7 +28,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
                 && let Ok(partition) = plan.partition(report.key.topic, report.key.index)
                 && partition.isr.len() > 1
             {
-                planning.controller.sessions.note_unreachable(body.broker_id, &partition.isr, planning.now.mono_ms);
+                planning.controller.sessions.mark_unreachable(body.broker_id, &partition.isr, planning.now.mono_ms);
             }
             plan.handle_report(
                 &mut planning.controller.replica_log_reports,

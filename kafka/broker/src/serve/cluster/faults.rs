@@ -55,7 +55,7 @@ impl Faults {
 
     /// Returns `Some(true)` when a quorum recovery has turned this controller into an observer, and `Some(false)` when
     /// it votes again. A controller that is still joining, or that an operator removed, is healthy.
-    pub(super) fn check_vote(&mut self, quorum: &raft::Quorum, settings: &BrokerSettings) -> Option<bool> {
+    pub(super) fn check_voter_status(&mut self, quorum: &raft::Quorum, settings: &BrokerSettings) -> Option<bool> {
         // The flag stays set after a snapshot has removed the recovery's records from the log.
         let has_lost_vote = settings.cluster().controller.is_some()
             && settings.cluster().auto_join

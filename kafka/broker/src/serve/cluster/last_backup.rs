@@ -1,7 +1,7 @@
-//! Brings the backup up to date when the node stops: first with a [`LastPoint`], and finally with the shard's stream.
+//! Brings the backup up to date when the node stops: first with a [`FinalRestorePoint`], and finally with the shard's stream.
 
 use super::context;
-use crate::backup::last_point::LastPoint;
+use crate::backup::final_restore_point::FinalRestorePoint;
 use crate::cluster::ClusterInput;
 use crate::controller::CONTROLLER;
 use crate::io::Timer;
@@ -46,19 +46,19 @@ impl<S: Storage> Broker<S> {
     }
 
     /// The node has been told to stop, and its backup is running.
-    pub(super) fn begin_last_point(&mut self) {
+    pub(super) fn begin_final_restore_point(&mut self) {
         self.partitions.with_tiering(|tiering| tiering.end_backup());
-        let wait = if self.shard == CONTROLLER { LastPoint::requesting } else { LastPoint::passive };
-        self.cluster.last_point.get_or_insert(wait(self.now.mono_ms));
+        let wait = if self.shard == CONTROLLER { FinalRestorePoint::requesting } else { FinalRestorePoint::passive };
+        self.cluster.final_restore_point.get_or_insert(wait(self.now.mono_ms));
     }
 
     /// Begins the controlled shutdown once the wait for the restore point is over.
-    pub(super) fn drive_last_point(&mut self, timer: &mut Timer) {
-        let Some(last_point) = &mut self.cluster.last_point else { return };
-        if !last_point.drive(context!(self), timer) {
+    pub(super) fn drive_final_restore_point(&mut self, timer: &mut Timer) {
+        let Some(final_restore_point) = &mut self.cluster.final_restore_point else { return };
+        if !final_restore_point.drive(context!(self), timer) {
             return;
         }
-        (self.cluster.last_point, self.cluster.wake_ms) = (None, 0);
+        (self.cluster.final_restore_point, self.cluster.wake_ms) = (None, 0);
 
         if self.settings.cluster().has_quorum_address() {
             if let Some(membership) = &mut self.cluster.membership {

@@ -16,7 +16,7 @@ mod replicas;
 pub(crate) mod streams_topics;
 
 use crate::api::k90_describe_share_group_offsets::{ListOffsetsCall, handle_remote_offsets};
-use crate::backup::last_point::{LastPoint, PointRequest};
+use crate::backup::final_restore_point::{FinalRestorePoint, PointRequest};
 use crate::backup::points::{RestorePoints, SampleCall};
 use crate::cluster::forward::{ForwardCall, Forwards};
 use crate::cluster::health::DirHealth;
@@ -81,7 +81,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { Membership(MembershipCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), LastPoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall) }
+purposes! { Membership(MembershipCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), FinalRestorePoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall) }
 
 /// A shard's state for communicating with other nodes.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ pub(crate) struct Cluster<C> {
     pub(super) region: Region,
     restore_points: RestorePoints,
     /// Present while a stop waits for its restore point.
-    last_point: Option<LastPoint>,
+    final_restore_point: Option<FinalRestorePoint>,
     replica_check: ReplicaCheck,
     /// Partitions are assigned to shards by the map from [`Broker::adopt_shard_map`], instead of by `shard_of`.
     pub(super) has_shard_map: bool,
@@ -137,7 +137,7 @@ impl<C: Chunk> Cluster<C> {
             fetchers: Default::default(),
             region: Default::default(),
             restore_points: Default::default(),
-            last_point: None,
+            final_restore_point: None,
             replica_check: Default::default(),
             has_shard_map: false,
             first_image: None,
@@ -214,7 +214,7 @@ impl<S: Storage> Broker<S> {
 
     /// Whether the shutdown may proceed to close connections: see [`ClusterInput::Leave`].
     pub fn may_stop(&self) -> bool {
-        let is_waiting = self.settings.cluster().has_quorum_address() || self.cluster.last_point.is_some();
+        let is_waiting = self.settings.cluster().has_quorum_address() || self.cluster.final_restore_point.is_some();
         !is_waiting || self.cluster.is_shutdown_complete
     }
 
@@ -233,7 +233,7 @@ impl<S: Storage> Broker<S> {
                 bytes.as_deref(),
             ),
             (ClusterInput::DiskFailed(reason), _) => self.metadata_log_failed(reason),
-            (ClusterInput::Leave, _) if self.image.running_backup().is_some() => self.begin_last_point(),
+            (ClusterInput::Leave, _) if self.image.running_backup().is_some() => self.begin_final_restore_point(),
             (ClusterInput::Leave, _) if may_stop => {}
             (input, Some(membership)) => membership.handle_input(now, input),
             (_, None) => {}
@@ -256,7 +256,7 @@ impl<S: Storage> Broker<S> {
         self.drive_forwards(&mut timer);
         self.drive_history(&mut timer);
         self.drive_remote_deletions(&mut timer);
-        self.drive_last_point(&mut timer);
+        self.drive_final_restore_point(&mut timer);
         self.drive_replication(cluster, &mut timer);
         self.send_local_requests();
         self.drain_partitions();
@@ -278,9 +278,9 @@ impl<S: Storage> Broker<S> {
         self.drive_repairs(timer);
         self.check_replicas(cluster, timer);
 
-        self.announce_damage();
+        self.broadcast_damage_change();
         if let Some(membership) = &self.cluster.membership
-            && let Some(has_lost_vote) = self.cluster.faults.check_vote(membership.quorum(), &self.settings)
+            && let Some(has_lost_vote) = self.cluster.faults.check_voter_status(membership.quorum(), &self.settings)
         {
             self.broadcast(|| ShardMessage::LostVote(has_lost_vote));
         }
@@ -346,9 +346,9 @@ impl<S: Storage> Broker<S> {
             }
             Purpose::ShareLag(call) => handle_remote_offsets(self, call, outcome),
             Purpose::Backup(call) => self.with_restore_points(|points, cx| points.handle_response(cx, call, outcome)),
-            Purpose::LastPoint(request) => {
-                if let Some(last_point) = &mut self.cluster.last_point {
-                    last_point.handle_response(request, outcome, self.now.mono_ms);
+            Purpose::FinalRestorePoint(request) => {
+                if let Some(final_restore_point) = &mut self.cluster.final_restore_point {
+                    final_restore_point.handle_response(request, outcome, self.now.mono_ms);
                 }
             }
             Purpose::Region(call) => self.with_region(|region, cx| region.handle_response(cx, call, outcome)),
@@ -391,7 +391,7 @@ impl<S: Storage> Broker<S> {
         // A status request may come before the first replica check.
         if !self.has_image {
             self.cluster.faults.check_logs(&self.image, &self.partitions);
-            self.announce_damage();
+            self.broadcast_damage_change();
         }
 
         if self.image.health() != old.health() || self.image.controller_address() != old.controller_address() {

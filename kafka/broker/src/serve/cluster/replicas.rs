@@ -68,7 +68,7 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Notifies the other shards when this one gets its first damaged replica, or loses its last.
-    pub(super) fn announce_damage(&mut self) {
+    pub(super) fn broadcast_damage_change(&mut self) {
         let is_damaged = self.partitions.repair_status().has_repairs() || self.cluster.faults.has_corrupt_log;
         if self.cluster.faults.note_damage(self.shard, is_damaged) {
             self.broadcast(|| ShardMessage::Damaged(is_damaged));

@@ -30,10 +30,10 @@ const RETRY_PAUSE_MS: u64 = 100;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PointRequest(u64);
 
-/// The wait for the last restore point. Call [`LastPoint::drive`] after a new image, after a response, and when the timer is
+/// The wait for the last restore point. Call [`FinalRestorePoint::drive`] after a new image, after a response, and when the timer is
 /// due. Times are monotonic milliseconds.
 #[derive(Debug)]
-pub(crate) struct LastPoint {
+pub(crate) struct FinalRestorePoint {
     since_ms: u64,
     stage: Stage,
     has_reached_controller: bool,
@@ -49,15 +49,15 @@ enum Stage {
     Refused(String),
 }
 
-impl LastPoint {
+impl FinalRestorePoint {
     /// The wait of shard 0.
-    pub(crate) fn requesting(now_ms: u64) -> LastPoint {
-        LastPoint { since_ms: now_ms, stage: Stage::DueAt(now_ms), has_reached_controller: false }
+    pub(crate) fn requesting(now_ms: u64) -> FinalRestorePoint {
+        FinalRestorePoint { since_ms: now_ms, stage: Stage::DueAt(now_ms), has_reached_controller: false }
     }
 
     /// The wait of another shard. It only bounds the time until shard 0 lets it stop.
-    pub(crate) fn passive(now_ms: u64) -> LastPoint {
-        LastPoint { stage: Stage::Passive, ..LastPoint::requesting(now_ms) }
+    pub(crate) fn passive(now_ms: u64) -> FinalRestorePoint {
+        FinalRestorePoint { stage: Stage::Passive, ..FinalRestorePoint::requesting(now_ms) }
     }
 
     /// Returns true once the wait is over, and has then logged its result.

@@ -1,8 +1,9 @@
 //! The interface between a shard and the coordinators that it hosts.
 //!
-//! A coordinator keeps its state in an internal topic, and serves the keys of the partitions that its shard leads. The shard finds
-//! the owner of a key, loads and unloads partitions, appends records and keeps time, in the same way for every
-//! [kind](crate::metadata::CoordinatorType). Requests and responses are each coordinator's own.
+//! A coordinator keeps its state in an internal topic, and serves the keys of the partitions that its shard leads. A
+//! key is a group id or a transactional id, for example. Like Kafka's `CoordinatorRuntime`, the shard routes requests
+//! by key, loads and unloads partitions, appends records and runs timers, in the same way for every
+//! [kind](crate::metadata::CoordinatorType). Each coordinator defines its own requests and responses.
 
 use crate::io::Now;
 use crate::metadata::MetadataImage;
@@ -69,6 +70,6 @@ pub(crate) struct Append {
     pub(crate) batch: Vec<u8>,
     /// The transaction that the batch belongs to.
     pub(crate) txn_verification: Option<TxnVerification>,
-    /// Carries the token for [`Coordinator::appended`].
+    /// The completion callback. It carries the token for [`Coordinator::appended`].
     pub(crate) then: AppendCallback,
 }

@@ -70,7 +70,7 @@ impl<T> DiskQueue<T> {
     pub(crate) fn push(&mut self, op: DiskOp, completion: T) {
         if matches!((&op, self.waiting.back()), (DiskOp::SaveState(_), Some((DiskOp::SaveState(_), _)))) {
             // A queued write of `quorum-state` that has not started can be dropped in favour of the new one. The new
-            // state keeps every promise of the old: it has a higher epoch, or only adds a vote or a leader.
+            // state supersedes the old: it has a higher epoch, or only adds a vote or a leader.
             self.waiting.pop_back();
         }
         let count = self.done_count + u64::from(self.outstanding.is_some()) + self.waiting.len() as u64 + 1;

@@ -30,8 +30,8 @@ const RETRY_PAUSE_MS: u64 = 100;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PointRequest(u64);
 
-/// The wait for the last restore point. Call [`FinalRestorePoint::drive`] after a new image, after a response, and when the timer is
-/// due. Times are monotonic milliseconds.
+/// The wait for the final restore point. Call [`FinalRestorePoint::drive`] after a new image, after a response, and
+/// when the timer is due. Times are monotonic milliseconds.
 #[derive(Debug)]
 pub(crate) struct FinalRestorePoint {
     since_ms: u64,

@@ -33,9 +33,12 @@ impl From<Now> for raft::Now {
 #[derive(Debug)]
 pub(crate) struct MetadataReplica {
     pub(crate) quorum: Quorum,
+    /// Builds the image from the committed records.
     replay: Replay,
+    /// The log's identity, which distinguishes it from the log of another cluster with the same cluster id.
     pub(crate) origin: LogOrigin,
-    /// On a controller, the metadata at the end of the log that it started with, if that has an unfinished recovery.
+    /// Set only on a controller that starts during a forced recovery (`ringlog cluster recover`): the metadata at the
+    /// end of its log, committed or not.
     pub(crate) image_with_recovery: Option<MetadataImage>,
     /// The batches that are not applied to the image yet, each with its end offset.
     unapplied: VecDeque<(i64, Vec<u8>)>,
@@ -48,13 +51,14 @@ pub(crate) struct MetadataReplica {
     snapshot: (OffsetAndEpoch, usize),
     bytes_since_snapshot: usize,
     bytes_between_snapshots: Option<usize>,
-    /// The deleted topics that an earlier snapshot of this run lists.
+    /// The ids of deleted topics that an earlier snapshot of this process lists. Unlike Kafka's, the image keeps such
+    /// ids for a while, so that startup can remove leftover partition directories.
     deleted: Arc<BTreeSet<Uuid>>,
     /// The bytes of changes between that snapshot and the newest.
     bytes_since_deleted: usize,
     /// The deleted topics that the snapshot of the previous run lists, and when to forget them.
     inherited_deletions: Option<(Arc<BTreeSet<Uuid>>, u64)>,
-    /// A snapshot is due at once, to replace the log before it.
+    /// A snapshot is due at once, after which the log before it is deleted.
     is_snapshot_forced: bool,
     /// That snapshot, while it is being stored.
     forced_snapshot: Option<OffsetAndEpoch>,
@@ -212,8 +216,7 @@ impl MetadataReplica {
     }
 
     fn buffer_unapplied(&mut self, batches: &[u8]) {
-        // The log's origin is the identity that tells it from the log of another cluster with the same cluster id. A
-        // standalone node's log gets that identity only once a controller address is configured.
+        // A standalone node's log gets its identity (`origin`) only once a controller address is configured.
         if self.image().settings().cluster().has_quorum_address() {
             iter_batches(batches).flatten().for_each(|batch| self.origin.observe_batch(&batch));
         }
@@ -259,8 +262,9 @@ impl MetadataReplica {
         Some((id, self.encode(self.image())))
     }
 
-    /// Forgets the topics that earlier runs deleted, once startup has had time to remove their directories. Otherwise the
-    /// snapshots of a node that restarts more often than it takes two of them would list every topic that it ever deleted.
+    /// Forgets the topics that earlier runs deleted, once startup has had time to remove their directories. An id is
+    /// normally dropped two snapshots after the deletion. A node that always restarts before then would otherwise keep
+    /// the id of every topic that it ever deleted.
     pub(crate) fn forget_inherited_deletions(&mut self, now: Now) {
         let Some((ids, due_ms)) = self.inherited_deletions.take() else { return };
         if !self.is_every_log_dir_online() {
@@ -310,7 +314,7 @@ impl MetadataReplica {
     }
 }
 
-/// The image after replaying `log` on the `restored` snapshot, if it has an unfinished recovery.
+/// The image after replaying `log` on the `restored` snapshot, if a forced recovery is in progress in it.
 fn recovered_image(restored: &Replay, log: &[u8]) -> Option<MetadataImage> {
     // Other startups skip this second replay.
     let key = crate::metadata::recovery::KEY.as_bytes();

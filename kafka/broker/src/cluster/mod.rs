@@ -86,8 +86,8 @@ pub enum ClusterInput<C> {
     MetadataDiskFull,
     /// The files of the metadata log cannot be used any more.
     DiskFailed(String),
-    /// Start a controlled shutdown, which is complete when [`Broker::may_stop`](crate::Broker::may_stop) is true. If a
-    /// backup is running, a restore point comes first.
+    /// Start a controlled shutdown, which is complete when [`Broker::may_stop`](crate::Broker::may_stop) is true. If
+    /// the backup to object storage is on, it first writes a final restore point.
     Leave,
     /// The result of [`ClusterEffect::ProbeDir`].
     DirProbed(DirId, health::Probed),

@@ -1,5 +1,6 @@
-//! What a Ringlog node says about itself and its metadata log, in a [tagged field](protocol::internal::tags::PROVENANCE) of its requests to the
-//! quorum. Kafka and releases up to 0.3 neither send nor read it. `membership::sender_checks` acts on it.
+//! The description of a Ringlog node and its metadata log, which it sends in a [tagged
+//! field](protocol::internal::tags::PROVENANCE) of its requests to the quorum. Kafka and releases up to 0.3 neither
+//! send nor read it. `membership::sender_checks` acts on it.
 //!
 //! ```text
 //! origin i64 | committed epoch i32 | committed offset i64 | count i8 | that many incarnation ids 16 | address        big-endian
@@ -10,8 +11,8 @@ use protocol::internal::tags;
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, Uuid, Writer};
 use raft::{OffsetAndEpoch, Request};
 
-/// The most processes that a request names. A refused duplicate is recorded again at each start that reaches the
-/// controller.
+/// The maximum number of incarnation ids in a request. A process that was rejected for a duplicate node id is recorded
+/// again at each start that reaches the controller.
 pub(crate) const PROCESSES_MAX: usize = 8;
 
 /// The sender of a request.
@@ -27,10 +28,12 @@ pub(crate) struct SenderInfo {
     pub(crate) address: Option<String>,
 }
 
-/// Tells the logs of two clusters apart that were formatted with the same cluster id and directory ids.
+/// The identity of a metadata log. It distinguishes the logs of two clusters that were formatted with the same cluster
+/// id and directory ids.
 ///
-/// It is the checksum of the batch at offset 0, which has the time of the first election. Snapshots carry it on. It is unknown where
-/// Kafka or a release up to 0.3 wrote the snapshot, and an unknown origin matches any other.
+/// It is the checksum of the batch at offset 0, which has the time of the first election. Each snapshot's header
+/// repeats it. It is unknown where Kafka or a release up to 0.3 wrote the snapshot, and an unknown origin matches any
+/// other.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogOrigin {
     pub(crate) id: Option<u64>,

@@ -1,8 +1,10 @@
 //! The controller: the only writer of the metadata log. It is a state machine without I/O, and runs on shard 0.
 //!
 //! [`metadata`](crate::metadata) defines the records, and [`plan`] turns a request into records.
-//! `serve::controller_host` drives the controller, and `api` has the request handlers. An image's `version()` is the
-//! offset up to which it reflects the metadata log, and is unrelated to the `metadata.version` feature.
+//! `serve::controller_host` drives the controller, and `api` has the request handlers.
+//!
+//! A [`Plan`] holds the records of one change, like Kafka's `ControllerResult`. To *stage* it is to apply it to the
+//! controller's own image and queue it for the log. A *shard* is one of the broker's event loop threads.
 
 pub(crate) mod balancer;
 pub(crate) mod bucket_steps;

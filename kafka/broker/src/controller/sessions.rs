@@ -19,11 +19,12 @@ pub struct Session {
     conn: Option<ConnId>,
     /// The last offset of the metadata log that it has applied.
     pub offset: i64,
-    /// During a controlled shutdown: the metadata offset by which its partitions have new leaders.
+    /// During a controlled shutdown: the metadata offset by which its partitions have new leaders. Kafka calls it the
+    /// controlled shutdown offset.
     pub handed_over_at: Option<i64>,
     /// The disk state in its last heartbeat.
     pub(crate) disks: DiskReport,
-    /// Until when new partitions avoid it.
+    /// Its followers have recently failed to reach it, so it gets no new partitions until this time.
     unreachable_until_ms: u64,
     /// The follower whose missing fetches are the only evidence that this broker is unreachable.
     silent_follower: Option<i32>,
@@ -93,14 +94,14 @@ impl Sessions {
         }
     }
 
-    /// The process of a broker is gone, so overload does not explain its silence.
+    /// Records that a broker's process has exited, so that its session is not extended for overload.
     pub(crate) fn mark_exited(&mut self, broker: i32) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
             session.has_exited = true;
         }
     }
 
-    /// A leader has reported that none of its followers fetches.
+    /// Records that a partition leader has reported that none of its followers is fetching from it.
     pub(crate) fn mark_unreachable(&mut self, broker: i32, isr: &[i32], now_ms: u64) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
             let only_follower = isr.iter().copied().find(|id| *id != broker && isr.len() == 2);
@@ -110,7 +111,7 @@ impl Sessions {
         }
     }
 
-    /// The running brokers that new partitions avoid.
+    /// The running brokers that get no replicas of new partitions, because of a disk, network or clock fault.
     pub(crate) fn unhealthy(&self) -> Vec<i32> {
         let is_unhealthy = |id: i32, it: &Session| {
             it.disks.is_unwritable || it.disks.is_hanging || self.is_unreachable(id) || self.clocks.has_clock_skew(id)

@@ -69,8 +69,8 @@ pub(crate) enum Reply {
     ShareHeartbeat(Result<HeartbeatReply, GroupError>),
     /// To AlterShareGroupOffsets or DeleteShareGroupOffsets.
     ShareOffsets(Result<Vec<TopicResult>, GroupError>),
-    /// To the coordinator itself: the result of the first commit of a [change](super::share::change). The ticket is the
-    /// change's token.
+    /// Share groups only, and never sent to a client. A [change of share state](super::share::change) first appends a
+    /// record of its intent, and this is the result of that append. The ticket is the change's token.
     ShareIntent(Result<(), ErrorCode>),
     /// To ConsumerGroupHeartbeat.
     ConsumerHeartbeat(Result<HeartbeatReply, GroupError>),
@@ -78,7 +78,7 @@ pub(crate) enum Reply {
     StreamsHeartbeat(Result<StreamsReply, GroupError>),
 }
 
-/// What the coordinator does once an append is durable or has failed.
+/// The completion callback of an append: what the coordinator does once it is durable or has failed.
 #[derive(Debug)]
 pub(crate) enum Continuation {
     /// Nothing waits for the record of a new or newly empty group. If its append fails, that has no effect until the
@@ -157,7 +157,7 @@ pub(crate) struct GroupContext {
     pub(crate) share_memory: MemberMemory,
     /// The memory of groups and their offsets.
     pub(crate) offset_memory: Pool,
-    /// The memory budget for oversized strings: group ids and protocol types.
+    /// The separate memory limit for group ids and protocol types of more than 512 bytes.
     pub(crate) oversized_names: OversizedNameBudget,
     /// The current metadata, for topics and group configurations.
     pub(crate) image: Arc<MetadataImage>,

@@ -4,6 +4,10 @@
 //! To follow a rebalance, start with [`coordinator`], and then read [`classic`] or [`consumer`]. What consumer, share
 //! and streams groups have in common is in [`modern`].
 //!
+//! A *shard* is one of the broker's event loop threads. It owns a subset of the partitions, and has a coordinator of
+//! its own. Unlike in Kafka, coordinator state has memory limits: a `Pool` is one such limit, and a `Charge` is a
+//! reservation of bytes from it that is released on drop.
+//!
 //! In this module a record is *durable* once the high watermark of its `__consumer_offsets` partition has passed it, as
 //! with acks=all. In the `raft` crate, by contrast, the word means flushed to the local disk.
 //!

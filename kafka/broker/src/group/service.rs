@@ -25,7 +25,7 @@ use protocol::{ApiKey, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-/// What the shard has to do.
+/// An action that the shard performs for the group coordinator.
 #[derive(Debug)]
 pub(crate) enum GroupEvent {
     Append(Append),
@@ -41,7 +41,7 @@ pub(crate) enum GroupEvent {
 enum Waiting {
     /// The client itself.
     Request(Origin, Header),
-    /// A DeleteGroups request that gathers the results of its groups, for one of them.
+    /// The shard that serves a DeleteGroups request, and waits for the result of this one of its groups.
     Delete(ReplyTo, GroupId),
 }
 
@@ -90,7 +90,7 @@ impl Groups {
         self.issue_ticket(Waiting::Request(request.origin, request.header.clone()))
     }
 
-    /// Holds a classic heartbeat for at most `ms`.
+    /// Delays the response to a classic heartbeat for at most `ms`, like a long poll (`hold.rs`).
     pub(crate) fn hold(&mut self, request: &Request<impl Chunk>, heartbeat: HeartbeatRequest, ms: u64) {
         let ticket = self.register(request);
         self.coordinator.hold(ticket, heartbeat, ms);

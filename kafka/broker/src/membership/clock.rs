@@ -33,7 +33,7 @@ impl Membership {
         self.clock.check_health(self.system)
     }
 
-    /// Reads the controller's verdict on this node's clock from a heartbeat response.
+    /// Reads from a heartbeat response how this node's clock compares with those of the other nodes.
     pub(super) fn on_clock_comparison(&mut self, outcome: &Outcome<impl Chunk>, now_ms: u64) {
         if outcome.read(BrokerHeartbeatResponse::decode).is_ok_and(|it| it.error_code == ErrorCode::None.code())
             && let Ok(verdict) = outcome.read(|body, _| TimedResponse::decode_verdict(body))

@@ -108,9 +108,9 @@ impl Membership {
             let heartbeat =
                 lifecycle.heartbeat_request(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
             let heartbeat = super::clock::with_clock_reading(heartbeat, self.clock.reading(self.system));
-            // The log directories' generation counters let the controller detect a directory that was restored from an
-            // old copy. A single node sends none: its metadata log would be restored together with its partitions, and
-            // reveal nothing.
+            // Each log directory has a generation counter, which every periodic test write increments. The counters let
+            // the controller detect a directory that was restored from an old copy. A single node sends none: its
+            // metadata log would be restored together with its partitions, and reveal nothing.
             let flushed = image.has_peers().then(|| lifecycle.probe_files.flushed(&cluster.directory_ids));
             let heartbeat = super::clock::with_field(heartbeat, move |body| {
                 tags::append(tags::DIRECTORY_GENERATIONS, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
@@ -273,9 +273,9 @@ fn lists_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
         && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))
 }
 
-/// Whether all brokers report their logs, but eligible leader replicas (KIP-966) are disabled. Only that feature level
-/// then keeps the controller from electing partition leaders by comparing logs. A cluster that was migrated from Kafka
-/// keeps the feature levels that it had.
+/// Whether all brokers report their replicas' log ends to the controller, but eligible leader replicas (KIP-966) are
+/// disabled. Only that feature level then keeps the controller from electing partition leaders by comparing logs. A
+/// cluster that was migrated from Kafka keeps the feature levels that it had.
 fn lacks_log_comparison(image: &MetadataImage) -> bool {
     !image.has_elr()
         && image.brokers().len() > 1

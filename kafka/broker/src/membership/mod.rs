@@ -2,9 +2,11 @@
 //! [`heartbeats`], and the [`probes`] of its disks and of its connections to other brokers. A *shard* is one of the
 //! broker's event loop threads, and owns a subset of the partitions.
 //!
-//! An image's `version()` is the offset up to which it reflects the metadata log. Its `metadata_version()` is the level
-//! of Kafka's `metadata.version` feature. `marks::reached!` is a coverage marker for the simulator, and
-//! `marks::injected_bug!` is false outside the simulator.
+//! A node *has peers* (`MetadataImage::has_peers`) unless it is a single-node cluster, which skips heartbeats and the
+//! other steps that need a second node. `is_ringlog` distinguishes Ringlog nodes from Kafka nodes, because a cluster
+//! has both during a migration. `cx.links` holds the shard's outbound connections, like Kafka's `NetworkClient`.
+//!
+//! `marks::reached!` is a coverage marker for the simulator, and `marks::injected_bug!` is false outside the simulator.
 
 mod balancing;
 mod clock;
@@ -49,6 +51,7 @@ pub(crate) enum MembershipCall {
     DuplicateRegistration(Address),
     ControllerRegistration,
     Heartbeat,
+    /// An ApiVersions request that checks whether another broker is reachable.
     Probe(Peer),
     /// A chunk of this node's metadata, uploaded during a forced recovery of the quorum.
     RecoveryChunk,
@@ -75,8 +78,11 @@ pub(crate) enum MembershipEvent {
 pub(crate) struct Membership {
     replica: MetadataReplica,
     lifecycle: BrokerLifecycle,
+    /// Detects full, failed and hanging log directories with a periodic test write, the disk *probe*.
     watchdog: Watchdog,
+    /// Checks with ApiVersions requests that the two brokers with the adjacent ids are reachable.
     neighbours: Neighbours,
+    /// Detects clock skew between this node and the majority of the cluster.
     clock: ClockWatch,
     /// The system's monotonic and wall-clock time in this iteration of the event loop.
     system: Now,
@@ -106,8 +112,11 @@ pub(crate) struct Membership {
     /// When the next warning that there is no active controller is due.
     warn_ms: u64,
     is_leaving_quorum: bool,
+    /// A forced recovery (`ringlog cluster recover`), as the surviving controller runs it.
     recovering: recovery::Recovering,
+    /// The upload of this node's newer metadata to that controller.
     recovery_upload: recovery_upload::RecoveryUpload,
+    /// Detects quorum requests from nodes with conflicting metadata or a duplicate node id.
     sender_checks: sender_checks::SenderChecks,
 }
 

@@ -191,8 +191,9 @@ impl Membership {
             tracing::warn!("fencing broker {id}: its heartbeats have stopped");
         }
         plan.fence_together(&expired);
-        // Store the generation counters that the expired brokers last reported for their log directories. A lower
-        // counter at a later registration reveals a directory that was restored from an old copy.
+        // Each log directory has a generation counter that increases while its broker runs. Store the values that the
+        // expired brokers last reported. A lower counter at a later registration reveals a directory that was restored
+        // from an old copy.
         expired.iter().for_each(|id| controller.generations.store(&mut plan, *id));
         controller.generations.store_if_due(&mut plan, timer.now_ms);
         plan.run_unclean_recovery(&mut controller.replica_log_reports, &controller.sessions, timer.now_ms);

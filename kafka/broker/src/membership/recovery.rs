@@ -26,7 +26,7 @@ const WARN_INTERVAL_MS: u64 = 60_000;
 /// Logs that are this many epochs apart are from before and after an earlier recovery.
 const EPOCHS_APART: i32 = 500;
 
-/// What a controller knows about a recovery, beyond the committed metadata.
+/// What a controller knows about a forced recovery, beyond the committed metadata.
 #[derive(Debug, Default)]
 pub(super) struct Recovering {
     /// The search for the newest log, and the metadata at the end of this node's log.

@@ -1,4 +1,5 @@
-//! What the metadata log says of its own voters. With `kraft.version` 0 they are in the configuration and nothing is said here.
+//! The quorum's state according to the metadata log's control records. With `kraft.version` 0 the voters are in the
+//! configuration, and the log has no voter set.
 
 use protocol::messages::quorum_records::{Endpoint, KRaftVersionFeature, Voter};
 use protocol::messages::{KRaftVersionRecord, SnapshotHeaderRecord, VotersRecord};
@@ -56,7 +57,7 @@ impl QuorumState {
         self.version
     }
 
-    /// Who could vote in the last election, as far as the log has it.
+    /// The voters that the latest LeaderChange record lists.
     pub fn last_election_voters(&self) -> &[i32] {
         &self.last_election_voters
     }

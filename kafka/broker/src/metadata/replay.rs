@@ -91,17 +91,17 @@ impl Replay {
         self
     }
 
-    /// The offset that comes next.
+    /// The offset of the next record to replay.
     pub fn next_offset(&self) -> i64 {
         self.image.end_offset()
     }
 
-    /// What the log comes to so far, without a transaction that is open and without records that are not known.
+    /// The image of the records replayed so far, without an open metadata transaction and without unsupported records.
     pub fn image(&self) -> &MetadataImage {
         self.before.as_deref().unwrap_or(&self.image)
     }
 
-    /// Whether the image lacks nothing that the log says.
+    /// Whether this release supports every record that was replayed, so that the image is complete.
     pub fn is_understood(&self) -> bool {
         self.unknown.is_none() && self.early.is_empty()
     }

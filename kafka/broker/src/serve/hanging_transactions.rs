@@ -25,7 +25,8 @@ const RETRY_MS: u64 = 100;
 /// Open transactions, each with its partition and producer id.
 pub(super) type PossiblyHanging = Vec<(PartitionKey, i64, OpenTransaction)>;
 
-/// The transactions that were open at startup, and that no coordinator has claimed yet.
+/// The transactions that were open at startup, and that no coordinator has reported as its own yet. They are suspected
+/// of hanging.
 #[derive(Debug, Default)]
 pub(super) struct HangingTransactions {
     suspects: PossiblyHanging,

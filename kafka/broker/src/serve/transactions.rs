@@ -43,6 +43,7 @@ impl TxnVerification {
     /// broker adds the partition itself.
     pub(crate) fn configured(image: &MetadataImage, id: &str, adds_partition: bool) -> TxnVerification {
         let setting = || image.layers().broker_value("transaction.partition.verification.enable");
+        // With verification disabled, the batch counts as verified from the start.
         let is_verified = !adds_partition && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
         TxnVerification { transactional_id: Arc::from(id), adds_partition, is_verified }
     }

@@ -70,11 +70,11 @@ pub(crate) struct TxnCoordinator {
     pub(super) partitions: BTreeMap<i32, LoadState>,
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
-    /// The memory budget for oversized transactional id strings.
+    /// The separate memory limit for transactional ids of more than 512 bytes.
     pub(super) oversized_names: OversizedNameBudget,
     /// The shard's share of `transaction.state.bytes.max`.
     pub(crate) memory: Pool,
-    /// Counts the partitions' part of `memory`.
+    /// The part of `memory` that the partition sets of transactions use.
     pub(super) partition_memory: Pool,
     /// The requests of each id that wait for its previous transaction to complete, or for a block of producer ids, in
     /// order of arrival.
@@ -102,7 +102,7 @@ pub(crate) struct TxnCoordinator {
     /// The deadline of each append in flight, by token, in monotonic milliseconds. An append that has timed out has
     /// none.
     pub(super) append_deadlines: BTreeMap<u64, u64>,
-    /// The last sequence number that was given to an append (its token) or to a transaction's markers (their sequence).
+    /// The counter from which append tokens and [`Markers::marker_sequence`] are assigned.
     pub(super) last_token: u64,
     pub(super) outputs: VecDeque<TxnOutput>,
 }

@@ -37,8 +37,9 @@ pub(super) struct Entry {
     /// `PrepareAbort`.
     pub(super) pending_markers: Option<Box<PendingMarkers>>,
     _id_charge: Charge,
+    /// This entry's memory, as counted against `transaction.state.bytes.max`.
     charge: Charge,
-    /// The partitions' part of `charge`.
+    /// The part of `charge` that the transaction's partition set uses.
     partition_charge: Charge,
 }
 

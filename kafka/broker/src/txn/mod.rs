@@ -1,6 +1,10 @@
 //! The transaction coordinator (KIP-98, KIP-890): a state machine without I/O, for the partitions of
 //! `__transaction_state` that one shard leads. The design is in `kafka/broker/design/transactions.md`.
 //!
+//! A *shard* is one of the broker's event loop threads. It owns a subset of the partitions, and has a coordinator of
+//! its own. Unlike in Kafka, coordinator state has memory limits: a `Pool` is one such limit, and a `Charge` is a
+//! reservation of bytes from it that is released on drop.
+//!
 //! In this module a record is *durable* once the high watermark of its partition has passed it, as with acks=all. In
 //! the `raft` crate, by contrast, the word means flushed to the local disk.
 //!

@@ -1,5 +1,5 @@
-//! The transaction coordinator as its shard sees it: checks against the metadata, the routing of markers, and the [`Coordinator`]
-//! interface.
+//! Connects the transaction coordinator to its shard: checks against the metadata, the routing of markers, and the
+//! [`Coordinator`] interface.
 //!
 //! After taking a partition of `__transaction_state` over from a running Kafka broker, the coordinator returns
 //! `COORDINATOR_LOAD_IN_PROGRESS` to AddPartitionsToTxn and AddOffsetsToTxn for 1 s. Otherwise that broker, whose
@@ -63,7 +63,6 @@ impl Transactions {
 
     /// Passes a request on to the coordinator. Fails at once with `COORDINATOR_LOAD_IN_PROGRESS` if this shard's
     /// metadata image is too old for the request, or if the request adds partitions just after a takeover from Kafka.
-    /// `image.end_offset()` is the offset up to which the image reflects the metadata log.
     pub(crate) fn submit(
         &mut self,
         now: Now,

@@ -22,7 +22,8 @@ pub(crate) struct TxnSettings {
     /// With replication between regions, this cluster is read-only. The region that takes over aborts the ongoing
     /// transactions, so none may be committed here.
     pub(crate) is_read_only: bool,
-    /// Transactional ids do not expire for now.
+    /// Transactional ids do not expire while time-based expiry is suspended on this node, which happens if its clock is
+    /// not trusted, and during a forced recovery of the quorum.
     pub(crate) is_expiry_suspended: bool,
 }
 

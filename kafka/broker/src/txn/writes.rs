@@ -58,8 +58,8 @@ impl TxnCoordinator {
         !self.outputs.is_empty() || !self.unsubmitted.is_empty()
     }
 
-    /// Returns the next action. Records are submitted last, so that all changes to an id since the last call
-    /// share one.
+    /// Returns the next action. Records are submitted last, so that all changes to an id since the last call share one
+    /// record.
     pub(crate) fn poll(&mut self) -> Option<TxnOutput> {
         while self.outputs.is_empty() {
             let id = self.unsubmitted.pop_front()?;

@@ -23,7 +23,7 @@ use crate::voters::{ReplicaKey, Voter};
 /// Why a batch was not appended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// This node has not been announced as the leader of that epoch, or is no longer its leader.
+    /// This node has not been reported to the host as the leader of that epoch, or is no longer its leader.
     #[error("this node does not lead the quorum in epoch {0}")]
     NotLeader(i32),
     /// The bytes are not exactly one non-empty data batch. Only the state machine writes control records.

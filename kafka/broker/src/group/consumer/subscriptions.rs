@@ -22,7 +22,8 @@ use std::sync::Arc;
 pub(crate) struct Resolved {
     /// The names of the matching topics.
     pub(crate) topics: Arc<BTreeSet<Arc<str>>>,
-    /// The metadata log offset of the image that the regular expression was matched against.
+    /// The metadata log offset of the image that the regular expression was matched against. Kafka's record calls it
+    /// `Version`.
     pub(crate) version: i64,
     /// When it was matched, in wall-clock milliseconds.
     pub(crate) matched_wall_ms: i64,

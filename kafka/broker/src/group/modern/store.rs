@@ -51,7 +51,7 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
 /// Tracks how far the log has caught up with a group's state in memory.
 #[derive(Debug, Default)]
 pub(crate) struct PersistenceState {
-    /// An append failed: the next step writes the whole group.
+    /// An append has failed, so the group's next update writes all of its records again.
     needs_snapshot: bool,
     /// Removed members whose tombstones are not known to be durable.
     removed_members: BTreeSet<MemberId>,
@@ -59,7 +59,7 @@ pub(crate) struct PersistenceState {
 }
 
 impl PersistenceState {
-    /// A member was removed. Its tombstones are written again if an append fails.
+    /// Records that a member was removed, so that its tombstones are written again if an append fails.
     pub(crate) fn mark_removed(&mut self, id: &MemberId) {
         self.removed_members.insert(id.clone());
     }

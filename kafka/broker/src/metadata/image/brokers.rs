@@ -32,7 +32,8 @@ pub(crate) fn was_in_sync(partition: &PartitionImage, broker: i32) -> bool {
 }
 
 impl MetadataImage {
-    /// Whether any other node votes, is registered or is in a linked region, so that it might take over from this one.
+    /// Whether there is another node that could take over from this one: a voter, a registered node, or a node of a
+    /// cluster in another region that is linked for replication. It is false in a single-node cluster.
     pub fn has_peers(&self) -> bool {
         self.has_local_peers() || (self.settings.has_inter_broker_listener() && self.names_other_region())
     }
@@ -98,7 +99,7 @@ impl MetadataImage {
         self.layers().cluster.get(duplicate::KEY).map(|list| Duplicate::parse_list(list)).unwrap_or_default()
     }
 
-    /// Whether it is a Ringlog.
+    /// Whether this broker runs Ringlog, and not Kafka.
     pub fn is_ringlog(&self, id: i32) -> bool {
         self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPLICATION))
     }

@@ -17,8 +17,8 @@ impl<S: Storage> Partitions<S> {
     /// Appends a marker, and responds once the high watermark has passed it. `decided_ms` is the time of the
     /// coordinator's prepare record, if known.
     ///
-    /// An ordinary marker is checked, appended and awaited. The two special cases, a rollback marker and a read-only
-    /// region, arise only with replication between regions.
+    /// An ordinary marker is validated and appended, and its response then waits in the purgatory. The two special
+    /// cases, a rollback marker and a read-only region, arise only with replication between regions.
     pub(super) fn try_append_marker(
         &mut self,
         now: Now,

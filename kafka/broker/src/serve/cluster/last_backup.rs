@@ -8,11 +8,12 @@ use crate::io::Timer;
 use crate::serve::shard_message::ShardMessage;
 use crate::{Broker, Storage};
 
-/// The partitions that the warning of one shard names.
+/// The maximum number of partitions that one shard's warning lists.
 const GAPS_LOGGED_MAX: usize = 10;
 
 impl<S: Storage> Broker<S> {
-    /// Whether the backup has all records that this shard has acknowledged, or is off or shut out. A shutdown waits for that.
+    /// Whether the backup has all records that this shard has acknowledged, or is disabled or fenced. A shutdown waits
+    /// for that.
     #[doc(hidden)]
     pub fn is_backed_up(&self) -> bool {
         let status = self.partitions.tiering_status();
@@ -45,7 +46,7 @@ impl<S: Storage> Broker<S> {
         );
     }
 
-    /// The node has been told to stop, and its backup is running.
+    /// Requests the final restore point, when a node whose backup is running begins to shut down.
     pub(super) fn begin_final_restore_point(&mut self) {
         self.partitions.with_tiering(|tiering| tiering.end_backup());
         let wait = if self.shard == CONTROLLER { FinalRestorePoint::requesting } else { FinalRestorePoint::passive };

@@ -99,12 +99,15 @@ pub(crate) struct Cluster<C> {
     /// On shard 0, after [`Broker::start`].
     membership: Option<Box<Membership>>,
     forwards: Forwards<C>,
+    /// Deletes the objects of deleted topics from object storage.
     remote_deletions: RemoteDeletions,
+    /// Periodically renews this cluster's claim to its object storage bucket, against clones and rolled-back copies.
     history: HistoryKeeper,
     pub(super) fetchers: Fetchers,
+    /// Replication to or from a cluster in another region.
     pub(super) region: Region,
     restore_points: RestorePoints,
-    /// Present while a stop waits for its restore point.
+    /// Present while a shutdown waits for the backup to object storage to write its final restore point.
     final_restore_point: Option<FinalRestorePoint>,
     replica_check: ReplicaCheck,
     /// Partitions are assigned to shards by the map from [`Broker::adopt_shard_map`], instead of by `shard_of`.

@@ -1,5 +1,13 @@
 //! Log recovery at startup. Shard 0 scans the log directories, and then each shard opens its partitions' logs and
 //! passes them to its broker.
+//!
+//! What happens to a partition directory that the metadata does not have:
+//!
+//! | An unexpected `orders-0` | Result |
+//! |---|---|
+//! | From another broker, with a topic id | Served under that id, if the name is free |
+//! | With a different topic id than `orders` | Set aside |
+//! | Without a topic id | Served as data from Kafka before 2.8. Where that is impossible, it is set aside when `orders` is created and written to |
 
 mod shard_map;
 

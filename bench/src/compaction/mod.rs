@@ -9,6 +9,9 @@
 //! ```
 //! The clients produce to and fetch from a third topic at a fixed rate. The CPU time is that of the whole process
 //! during one compaction without client load. That compaction comes second, so that a JVM is warm by then.
+//!
+//! Records have 100 bytes. Both brokers have a cleaner backoff of 100 ms, and Kafka's cleaner otherwise has its
+//! defaults.
 
 mod fill;
 mod watch;

@@ -4,6 +4,19 @@
 //! The AMQP and RESP clients are minimal and blocking. The libraries would add 30 crates each (`redis`, `lapin`) or
 //! tokio's multi-threaded runtime (`amqprs`) to every workspace build, and would decide how writes are batched, which
 //! changes the broker's cost.
+//!
+//! With a batch of N:
+//!
+//! | | Ringlog and Kafka | RabbitMQ | Redis |
+//! |---|---|---|---|
+//! | Queue | One share group, 4,000 record locks | A quorum queue with one member | A stream with one consumer group |
+//! | Publish | One record batch, `acks=all` | N persistent messages, with confirms | N pipelined `XADD` |
+//! | Receive | ShareFetch for N records | Prefetch N | `XREADGROUP COUNT N` |
+//! | Acknowledge | In the next ShareFetch | One `basic.ack` with `multiple` | One pipelined `XACK` |
+//!
+//! A run fails unless every message is delivered exactly once and acknowledged. Publishers pause at a backlog of 64
+//! batches, so workers read recent data. CPU time is that of the server process, without page cache writeback, Kafka's
+//! JIT compiler or Erlang's busy waiting.
 
 mod amqp;
 mod ledger;

@@ -1,4 +1,13 @@
 //! Every scenario, in the order of the table of goals. Their thresholds are defined only here.
+//!
+//! Some scenarios have caveats:
+//!
+//! * `cluster-keyed` has the usual shape of the OpenMessaging Benchmark. Its batches grow with the rate, so records per
+//!   CPU-second compare only at the same rate.
+//! * `group-settle-…` sets `group.heartbeat.hold.ms=5000`, which is off by default.
+//! * In `txn-64`, the Java producers saturate the client's core. `txn-64-light` measures the broker.
+//! * `slow-disk` and `cluster-power-cuts` need root. Counting Kafka's fencings needs the client suite's `slf4j-simple`
+//!   in `.cache/ecosystem/libs`.
 
 use super::{ClusterWork, Fault, Json, Produce, Scenario, Segments, Sweep, TransactionWork, Work};
 use crate::goal::{

@@ -2,6 +2,14 @@
 //!
 //! Brokers that differ in one setting get the same load in short alternating turns, so that noise on the host affects
 //! them equally.
+//!
+//! The loads behind the published figures:
+//!
+//! * Half load is half of the broker's TLS throughput with 16 KB batches.
+//! * ACLs and quotas are measured with 100-byte requests, 256 in flight. The quotas are too high to throttle.
+//! * Memory per connection is the growth over 1,000 connections. Kafka's is unreliable, because its heap is already
+//!   resident.
+//! * The storm's clients send only the ClientHello, while a producer sends 1,000 batches per second.
 
 mod client;
 mod storm;

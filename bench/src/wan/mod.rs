@@ -3,6 +3,13 @@
 //! [`direction`] models the link's effect on packets, and [`line`] applies it between two network namespaces. [`cells`]
 //! lists the measurements; [`replication`], with its [`traffic`], and [`clients`] carry them out. [`progress`] computes
 //! the figures, and [`report::wan`](crate::report::wan) presents them.
+//!
+//! * Eight partitions saturate the link with incompressible 16 KB batches. The quiet partition gets 100 bytes 100 times
+//!   per second.
+//! * Goodput is the least-squares slope through a remote consumer's deliveries. `<` and `>` mark a figure that is only
+//!   a bound.
+//! * CPU time covers both regions' processes. The kernel's receive path, and what TCP sends in reaction to an ACK, run
+//!   on the emulator's thread and are not counted, which favours TCP.
 
 mod cells;
 mod clients;

@@ -8,6 +8,9 @@
 //! ```
 //! Both sides write, fence and read (Dekker): at least one of them sees the other's write, so either the writer wakes or
 //! the reader does not sleep. Without either fence, or without the recheck, wake-ups get lost; `loom-tests` shows it.
+//!
+//! Flags are cleared with compare-and-exchange. With a swap, loom reports a lost wake-up that C11's read-modify-write
+//! atomicity rules out.
 
 use crate::sync::{AtomicBool, Ordering, fence};
 use crossbeam_utils::CachePadded;

@@ -2,6 +2,11 @@
 //!
 //! Reading order: the table below; `check` is what every input is held to, `campaign` what chooses inputs, `mutate` how
 //! they are damaged, `coverage` and `corpus` how the good ones are told and kept. The other modules are the targets.
+//!
+//! A target may allocate 16 × its input + 64 KiB. Some targets have a fixed memory limit because their usage is not
+//! proportional to the input: framing, recovery, `dump-log`, groups, TLS, SASL, telemetry, QUIC, the node and
+//! decompression. For decompression it covers the output cap and codec state; zstd's C allocations are bounded by its
+//! window but not measured. Trusted input has higher factors: 128 for metadata and 256 for a properties file.
 
 pub mod campaign;
 pub mod check;

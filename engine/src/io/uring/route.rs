@@ -6,6 +6,13 @@
 //!   in a worker on the core that took the disk's interrupt. If that core is busy, the worker waits for a scheduler
 //!   tick: 4 ms instead of 0.3 ms per group commit. A blocking call does the same work in its own thread. Once no
 //!   thread is free, the queue depth hides that wait.
+//!
+//! These are single runs on a preallocated ext4 file, virtio, Linux 7.3:
+//!
+//! | `fio --direct=1 --sync=dsync --bs=32k`, writes per second | Interrupt core idle | Busy |
+//! |---|--:|--:|
+//! | `--ioengine=io_uring` | 2,637 | 251 |
+//! | `--ioengine=psync` | 2,397 | 2,474 |
 
 use crate::io::Op;
 use crate::io::kernel::files::Files;

@@ -6,6 +6,20 @@
 //! | A fetch for no records, on another connection | A request and a response | Otherwise, and with a leader of release 0.4 or earlier |
 //!
 //! Neither is resent. A one-way acknowledgement is lost only with its connection, and the next fetch has the same offsets.
+//!
+//! The reasons for an ordinary fetch:
+//!
+//! | When | Why |
+//! |---|---|
+//! | The leader is release 0.4 or earlier | It would queue the request, and respond to it |
+//! | The ISR is no larger than `min.insync.replicas` | After a failover the high watermark could not advance, so the follower needs it from the response |
+//! | The connection has delivered no records yet | The metadata may describe an earlier process at that address |
+//! | The last response with records had over 1 MiB, or 32 acknowledgements have followed it | The leader may stop reading the connection |
+//! | The connection is being opened, or re-authenticates | It sends no requests meanwhile |
+//! | The replica is outside the ISR | A throttled fetcher must have only one fetch in flight |
+//!
+//! The leader closes a connection that sends one-way acknowledgements without being an authorized replica, or over 256
+//! times between two fetches.
 
 use super::send::FetchRound;
 use super::state::Fetcher;

@@ -2,6 +2,9 @@
 //!
 //! Every mutable access counts as a change, so code that modifies a partition cannot forget to report it. A subscription fires once:
 //! until it is renewed, further changes to a busy partition cost one branch.
+//!
+//! On small shards, debug builds compare the tracked changes with a full scan.
+//! `kafka/broker/tests/api/idle_replicas.rs` requires the same amount of work for 3,264 and 100,000 partitions.
 
 use super::PartitionKey;
 use super::replica::Partition;

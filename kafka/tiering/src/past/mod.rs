@@ -8,6 +8,9 @@
 //! |---|---|
 //! | `timeline` | Which footers describe a log at that time, and so which sections it has |
 //! | `extents` | Which of the extents that a manifest still lists belonged to it |
+//!
+//! A restore point adds only each log's start offset and leader epoch to its checkpoint. `restore --at` takes the last
+//! point before the given time.
 
 mod extents;
 mod timeline;

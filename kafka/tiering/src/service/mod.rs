@@ -1,4 +1,12 @@
 //! The service that carries out requests against a bucket. Each module adds one job to `Inner`.
+//!
+//! The requests that each operation makes to the bucket:
+//!
+//! | Operation | Requests |
+//! |---|---|
+//! | Append | One PUT for the extent, and one for the manifest, which adds all extents that are ready. One more per 128 extents, for a page |
+//! | Read | One GET per block, or per 16 adjacent ones that are read ahead, and one per footer. Manifests, pages and footers are cached |
+//! | The first write of a leader, or after a failed append | Also one listing, to delete orphans (`delete.rs`) |
 
 mod adopt;
 mod audit;

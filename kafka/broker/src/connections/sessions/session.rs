@@ -6,6 +6,11 @@
 //! A busy partition never becomes idle, although most of a follower's pipelined fetches find no records for it. Those fetches skip it
 //! as *parked*: it has a watch like an idle partition, but one that ignores the high watermark and the follower's progress. The follower
 //! acknowledges separately while it pipelines, and the rest can wait until [`Session::unpark`].
+//!
+//! A parked partition is read again when it gets records, an error, a new log start offset or epoch, or a change of
+//! tiering. Its high watermark and last fetch time wait for the first fetch after 100 ms, or one that is not pipelined.
+//! A heartbeat does not count for it, because its records may not be durable on the follower yet. Only partitions on
+//! the session's own shard are parked, so that one response has all records of a Produce.
 
 use super::fair::FairQueue;
 use super::idle::{IdlePartitions, Outbox};

@@ -75,7 +75,7 @@ impl<C: Chunk> Message<C> {
     pub fn into_shard_message(self) -> Option<ShardMessage<C>> {
         Some(match self {
             Message::Forward { origin, frame, client } => ShardMessage::ForwardedRequest { origin, frame, client },
-            Message::EndHold { conn, ending } => ShardMessage::EndHeartbeatHold { conn, reason: ending },
+            Message::EndHold { conn, ending } => ShardMessage::EndHeartbeatWait { conn, ending },
             Message::Answer { origin, parts } => ShardMessage::ForwardedResponse { origin, parts },
             Message::Close { origin, reason } => ShardMessage::CloseConnection { origin, reason },
             Message::Ask { gather, parts } => {
@@ -100,7 +100,7 @@ impl<C: Chunk> Message<C> {
             Message::DirWish(wish) => ShardMessage::PreferredDir(wish),
             Message::Unwatch { gather } => ShardMessage::CancelDelayedFetch { request_id: gather },
             Message::Image(image) => ShardMessage::Image(image),
-            Message::ImageApplied { version } => ShardMessage::ImageApplied { end_offset: version },
+            Message::ImageApplied { version } => ShardMessage::ImageApplied { version },
             Message::EnsureTopic { name } => ShardMessage::EnsureTopic { name },
             Message::StreamsTopics(message) => ShardMessage::StreamsTopics(message),
             Message::Left => ShardMessage::ShutdownAllowed,
@@ -118,7 +118,7 @@ impl<C: Chunk> From<ShardMessage<C>> for Message<C> {
     fn from(message: ShardMessage<C>) -> Message<C> {
         match message {
             ShardMessage::ForwardedRequest { origin, frame, client } => Message::Forward { origin, frame, client },
-            ShardMessage::EndHeartbeatHold { conn, reason: ending } => Message::EndHold { conn, ending },
+            ShardMessage::EndHeartbeatWait { conn, ending } => Message::EndHold { conn, ending },
             ShardMessage::ForwardedResponse { origin, parts } => Message::Answer { origin, parts },
             ShardMessage::CloseConnection { origin, reason } => Message::Close { origin, reason },
             ShardMessage::PartitionRequests { request_id: gather, parts } => {
@@ -143,7 +143,7 @@ impl<C: Chunk> From<ShardMessage<C>> for Message<C> {
             ShardMessage::PreferredDir(wish) => Message::DirWish(wish),
             ShardMessage::CancelDelayedFetch { request_id: gather } => Message::Unwatch { gather },
             ShardMessage::Image(image) => Message::Image(image),
-            ShardMessage::ImageApplied { end_offset: version } => Message::ImageApplied { version },
+            ShardMessage::ImageApplied { version } => Message::ImageApplied { version },
             ShardMessage::EnsureTopic { name } => Message::EnsureTopic { name },
             ShardMessage::StreamsTopics(message) => Message::StreamsTopics(message),
             ShardMessage::ShutdownAllowed => Message::Left,

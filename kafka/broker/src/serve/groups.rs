@@ -99,7 +99,7 @@ impl<S: Storage> Broker<S> {
         if let Some(open) =
             self.connections.by_id.get_mut(&conn).and_then(|connection| connection.open_heartbeat.take())
         {
-            self.send(open.owner, ShardMessage::EndHeartbeatHold { conn, reason });
+            self.send(open.owner, ShardMessage::EndHeartbeatWait { conn, ending: reason });
         }
     }
 

@@ -47,7 +47,7 @@ pub enum ShardMessage<C: Chunk> {
     /// Closes the connection of a request, in place of a response. The reason is logged.
     CloseConnection { origin: Origin, reason: String },
     /// The group coordinator must respond now to the held heartbeat of one of the sender's connections.
-    EndHeartbeatHold { conn: ConnId, reason: HoldEndReason },
+    EndHeartbeatWait { conn: ConnId, ending: HoldEndReason },
 
     /// A query for the receiver's group coordinator.
     GroupQuery { reply_to: ReplyTo, query: GroupQuery },
@@ -70,7 +70,8 @@ pub enum ShardMessage<C: Chunk> {
     /// Shard 0 publishes a newer metadata image.
     Image(Arc<MetadataImage>),
     /// The sender has applied the image with this version.
-    ImageApplied { end_offset: i64 },
+    /// `version` is that image's end offset in the metadata log.
+    ImageApplied { version: i64 },
     /// Asks shard 0 to request the creation of this topic, unless it exists.
     EnsureTopic { name: Arc<str> },
     /// Requests the internal topics of a streams group, or reports why they were not created.
@@ -109,7 +110,7 @@ impl<S: Storage> Broker<S> {
                 Ok(request) => self.serve_request(&request),
                 Err(error) => self.close_connection(origin, &error),
             },
-            ShardMessage::EndHeartbeatHold { conn, reason } => {
+            ShardMessage::EndHeartbeatWait { conn, ending: reason } => {
                 self.coordinators.groups.end_hold(self.now, from, conn, reason);
                 self.drain_groups();
             }
@@ -163,9 +164,10 @@ impl<S: Storage> Broker<S> {
             ShardMessage::Image(image) => {
                 let end_offset = image.end_offset();
                 self.apply_image(image);
-                self.effects.push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { end_offset } });
+                self.effects
+                    .push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { version: end_offset } });
             }
-            ShardMessage::ImageApplied { end_offset } => self.cluster.shard_applied(from, end_offset),
+            ShardMessage::ImageApplied { version: end_offset } => self.cluster.shard_applied(from, end_offset),
             ShardMessage::ShutdownAllowed => self.cluster.complete_shutdown(),
             ShardMessage::DisconnectClients => {
                 self.connections.disconnect_clients(connection_context!(self), self.request_clock_us)

@@ -69,8 +69,7 @@ pub enum ShardMessage<C: Chunk> {
 
     /// Shard 0 publishes a newer metadata image.
     Image(Arc<MetadataImage>),
-    /// The sender has applied the image with this version.
-    /// `version` is that image's end offset in the metadata log.
+    /// The sender has applied the image whose end offset in the metadata log is `version`.
     ImageApplied { version: i64 },
     /// Asks shard 0 to request the creation of this topic, unless it exists.
     EnsureTopic { name: Arc<str> },

@@ -33,31 +33,35 @@ impl From<Now> for raft::Now {
 #[derive(Debug)]
 pub(crate) struct MetadataReplica {
     pub(crate) quorum: Quorum,
+    /// Builds the image from the committed records.
     replay: Replay,
+    /// The log's identity, which distinguishes it from the log of another cluster with the same cluster id.
     pub(crate) origin: LogOrigin,
-    /// On a controller, the metadata at the end of the log that it started with, if that has an unfinished recovery.
-    pub(crate) recovered: Option<MetadataImage>,
+    /// Set only on a controller that starts during a forced recovery (`ringlog cluster recover`): the metadata at the
+    /// end of its log, committed or not.
+    pub(crate) image_with_recovery: Option<MetadataImage>,
     /// The batches that are not applied to the image yet, each with its end offset.
     unapplied: VecDeque<(i64, Vec<u8>)>,
     /// The image that the controller has already computed for the unapplied batches. Once they are committed, it is
     /// used instead of replaying them.
-    pub(crate) planned: Option<MetadataImage>,
+    pub(crate) planned_image: Option<MetadataImage>,
     /// The part of the leader's snapshot that has been fetched so far.
-    incoming: Vec<u8>,
+    incoming_snapshot: Vec<u8>,
     /// The newest snapshot here, with its size.
     snapshot: (OffsetAndEpoch, usize),
     bytes_since_snapshot: usize,
     bytes_between_snapshots: Option<usize>,
-    /// The deleted topics that an earlier snapshot of this run lists.
+    /// The ids of deleted topics that an earlier snapshot of this process lists. Unlike Kafka's, the image keeps such
+    /// ids for a while, so that startup can remove leftover partition directories.
     deleted: Arc<BTreeSet<Uuid>>,
     /// The bytes of changes between that snapshot and the newest.
     bytes_since_deleted: usize,
     /// The deleted topics that the snapshot of the previous run lists, and when to forget them.
-    inherited: Option<(Arc<BTreeSet<Uuid>>, u64)>,
-    /// A snapshot is due at once, to replace the log before it.
-    wants_replacement: bool,
+    inherited_deletions: Option<(Arc<BTreeSet<Uuid>>, u64)>,
+    /// A snapshot is due at once, after which the log before it is deleted.
+    is_snapshot_forced: bool,
     /// That snapshot, while it is being stored.
-    replacement: Option<OffsetAndEpoch>,
+    forced_snapshot: Option<OffsetAndEpoch>,
 }
 
 impl MetadataReplica {
@@ -103,18 +107,18 @@ impl MetadataReplica {
             quorum,
             replay,
             origin: LogOrigin::default(),
-            recovered,
+            image_with_recovery: recovered,
             unapplied: VecDeque::new(),
-            planned: None,
-            incoming: Vec::new(),
+            planned_image: None,
+            incoming_snapshot: Vec::new(),
             snapshot,
             bytes_since_snapshot: 0,
             bytes_between_snapshots: MetadataLogSizes::of(settings).bytes_between_snapshots,
             deleted: Arc::default(),
             bytes_since_deleted: 0,
-            inherited,
-            wants_replacement: false,
-            replacement: None,
+            inherited_deletions: inherited,
+            is_snapshot_forced: false,
+            forced_snapshot: None,
         };
         replica.buffer_unapplied(&found.log);
         if let Some(id) = found.snapshot.as_ref().and_then(|(_, bytes)| snapshot::origin(bytes)) {
@@ -162,12 +166,12 @@ impl MetadataReplica {
             Effect::Disk(DiskOp::Truncate(offset)) => self.unapplied.retain(|(end, _)| end <= offset),
             Effect::Disk(DiskOp::Reset(_)) => self.unapplied.clear(),
             Effect::Disk(DiskOp::WriteSnapshot { position, bytes }) => {
-                self.incoming.truncate(*position as usize);
-                self.incoming.extend(bytes);
+                self.incoming_snapshot.truncate(*position as usize);
+                self.incoming_snapshot.extend(bytes);
             }
-            Effect::Leader(_) => self.planned = None,
+            Effect::Leader(_) => self.planned_image = None,
             Effect::Committed(offset) => {
-                if let Some(planned) = self.planned.take_if(|it| it.version() <= *offset) {
+                if let Some(planned) = self.planned_image.take_if(|it| it.end_offset() <= *offset) {
                     self.adopt_planned_image(planned)?;
                 }
                 while let Some((_, batch)) = self.unapplied.pop_front_if(|(end, _)| *end <= *offset) {
@@ -176,14 +180,14 @@ impl MetadataReplica {
                     // A Kafka controller exits when it replays a feature level that it does not support, even if a
                     // later record lowers it.
                     if was_finalized && !self.image().features().contains_key(RINGLOG_VERSION) {
-                        self.replace_log();
+                        self.force_snapshot();
                     }
                 }
                 self.on_records_applied(now)?;
             }
             Effect::LoadSnapshot(id) => {
                 marks::reached!("quorum: a node took its leader's snapshot");
-                let bytes = std::mem::take(&mut self.incoming);
+                let bytes = std::mem::take(&mut self.incoming_snapshot);
                 self.replay = Replay::new(empty_image(self.image().settings()));
                 self.replay.restore(id.offset, &bytes)?;
                 self.origin = LogOrigin::new(snapshot::origin(&bytes));
@@ -203,7 +207,7 @@ impl MetadataReplica {
             return Ok(());
         }
         if cfg!(debug_assertions) {
-            let mut batches = self.unapplied.iter().take_while(|(end, _)| *end <= planned.version());
+            let mut batches = self.unapplied.iter().take_while(|(end, _)| *end <= planned.end_offset());
             batches.try_for_each(|(_, batch)| self.replay.batches(batch).map(drop))?;
             assert_eq!(self.image(), &planned, "the controller's image differs from a replay of its records");
         }
@@ -212,10 +216,9 @@ impl MetadataReplica {
     }
 
     fn buffer_unapplied(&mut self, batches: &[u8]) {
-        // The log's origin is the identity that tells it from the log of another cluster with the same cluster id. A
-        // standalone node's log gets that identity only once a controller address is configured.
+        // A standalone node's log gets its identity (`origin`) only once a controller address is configured.
         if self.image().settings().cluster().has_quorum_address() {
-            iter_batches(batches).flatten().for_each(|batch| self.origin.note(&batch));
+            iter_batches(batches).flatten().for_each(|batch| self.origin.observe_batch(&batch));
         }
         let new = iter_batches(batches).flatten().filter(|batch| batch.next_offset() > self.replay.next_offset());
         self.unapplied.extend(new.map(|batch| (batch.next_offset(), batch.bytes().to_vec())));
@@ -228,22 +231,23 @@ impl MetadataReplica {
     }
 
     /// Makes a snapshot due at once, after which the log before that snapshot is deleted.
-    pub(crate) fn replace_log(&mut self) {
-        self.wants_replacement = true;
+    pub(crate) fn force_snapshot(&mut self) {
+        self.is_snapshot_forced = true;
     }
 
     /// Returns a snapshot to store, if enough has changed since the last one.
     pub(crate) fn take_snapshot(&mut self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let bytes_between = self.bytes_between_snapshots.unwrap_or(self.snapshot.1.max(SNAPSHOT_EVERY_BYTES));
         let is_due = self.bytes_since_snapshot >= bytes_between;
-        if !(is_due || self.wants_replacement) || self.is_in_transaction() || !self.replay.is_understood() {
+        if !(is_due || self.is_snapshot_forced) || self.is_in_transaction() || !self.replay.is_understood() {
             return None;
         }
-        let version = self.image().version();
-        let newest = Some(self.snapshot.0).filter(|id| id.offset == version && version > 0 && self.wants_replacement);
-        let id = newest.or_else(|| Some(self.quorum.snapshot_header(version, 0)?.0))?;
-        if std::mem::take(&mut self.wants_replacement) {
-            self.replacement = Some(id);
+        let end_offset = self.image().end_offset();
+        let newest =
+            Some(self.snapshot.0).filter(|id| id.offset == end_offset && end_offset > 0 && self.is_snapshot_forced);
+        let id = newest.or_else(|| Some(self.quorum.snapshot_header(end_offset, 0)?.0))?;
+        if std::mem::take(&mut self.is_snapshot_forced) {
+            self.forced_snapshot = Some(id);
         }
 
         // A single node imports any partition directory of an unknown topic, including that of a deleted topic whose id
@@ -258,14 +262,15 @@ impl MetadataReplica {
         Some((id, self.encode(self.image())))
     }
 
-    /// Forgets the topics that earlier runs deleted, once startup has had time to remove their directories. Otherwise the
-    /// snapshots of a node that restarts more often than it takes two of them would list every topic that it ever deleted.
+    /// Forgets the topics that earlier runs deleted, once startup has had time to remove their directories. An id is
+    /// normally dropped two snapshots after the deletion. A node that always restarts before then would otherwise keep
+    /// the id of every topic that it ever deleted.
     pub(crate) fn forget_inherited_deletions(&mut self, now: Now) {
-        let Some((ids, due_ms)) = self.inherited.take() else { return };
+        let Some((ids, due_ms)) = self.inherited_deletions.take() else { return };
         if !self.is_every_log_dir_online() {
-            self.inherited = Some((ids, now.mono_ms + DELETION_MS));
+            self.inherited_deletions = Some((ids, now.mono_ms + DELETION_MS));
         } else if now.mono_ms < due_ms {
-            self.inherited = Some((ids, due_ms));
+            self.inherited_deletions = Some((ids, due_ms));
         } else {
             self.replay.forget_deleted(&ids);
         }
@@ -280,7 +285,8 @@ impl MetadataReplica {
 
     /// A snapshot that lets the next startup skip the replay, unless the newest one already does.
     pub(crate) fn last_snapshot(&self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
-        let (id, _) = self.quorum.snapshot_header(self.image().version(), 0).filter(|_| !self.is_in_transaction())?;
+        let (id, _) =
+            self.quorum.snapshot_header(self.image().end_offset(), 0).filter(|_| !self.is_in_transaction())?;
         (id > self.snapshot.0 && self.replay.is_understood()).then(|| (id, self.encode(self.image())))
     }
 
@@ -302,13 +308,13 @@ impl MetadataReplica {
         if id > self.snapshot.0 {
             self.quorum.delete_before(std::mem::replace(&mut self.snapshot, (id, size_bytes as usize)).0);
         }
-        if self.replacement.take_if(|it| *it == id).is_some() {
+        if self.forced_snapshot.take_if(|it| *it == id).is_some() {
             self.quorum.delete_before(id);
         }
     }
 }
 
-/// The image after replaying `log` on the `restored` snapshot, if it has an unfinished recovery.
+/// The image after replaying `log` on the `restored` snapshot, if a forced recovery is in progress in it.
 fn recovered_image(restored: &Replay, log: &[u8]) -> Option<MetadataImage> {
     // Other startups skip this second replay.
     let key = crate::metadata::recovery::KEY.as_bytes();

@@ -1,5 +1,6 @@
-//! What a Ringlog node says about itself and its metadata log, in a [tagged field](protocol::internal::tags::PROVENANCE) of its requests to the
-//! quorum. Kafka and releases up to 0.3 neither send nor read it. `membership::sender_checks` acts on it.
+//! The description of a Ringlog node and its metadata log, which it sends in a [tagged
+//! field](protocol::internal::tags::PROVENANCE) of its requests to the quorum. Kafka and releases up to 0.3 neither
+//! send nor read it. `membership::sender_checks` acts on it.
 //!
 //! ```text
 //! origin i64 | committed epoch i32 | committed offset i64 | count i8 | that many incarnation ids 16 | address        big-endian
@@ -10,8 +11,8 @@ use protocol::internal::tags;
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, Uuid, Writer};
 use raft::{OffsetAndEpoch, Request};
 
-/// The most processes that a request names. A refused duplicate is recorded again at each start that reaches the
-/// controller.
+/// The maximum number of incarnation ids in a request. A process that was rejected for a duplicate node id is recorded
+/// again at each start that reaches the controller.
 pub(crate) const PROCESSES_MAX: usize = 8;
 
 /// The sender of a request.
@@ -27,10 +28,12 @@ pub(crate) struct SenderInfo {
     pub(crate) address: Option<String>,
 }
 
-/// Tells the logs of two clusters apart that were formatted with the same cluster id and directory ids.
+/// The identity of a metadata log. It distinguishes the logs of two clusters that were formatted with the same cluster
+/// id and directory ids.
 ///
-/// It is the checksum of the batch at offset 0, which has the time of the first election. Snapshots carry it on. It is unknown where
-/// Kafka or a release up to 0.3 wrote the snapshot, and an unknown origin matches any other.
+/// It is the checksum of the batch at offset 0, which has the time of the first election. Each snapshot's header
+/// repeats it. It is unknown where Kafka or a release up to 0.3 wrote the snapshot, and an unknown origin matches any
+/// other.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogOrigin {
     pub(crate) id: Option<u64>,
@@ -44,7 +47,7 @@ impl LogOrigin {
     }
 
     /// Takes the next batch of the log.
-    pub(crate) fn note(&mut self, batch: &BatchView<'_>) {
+    pub(crate) fn observe_batch(&mut self, batch: &BatchView<'_>) {
         if batch.base_offset() == 0 {
             *self = LogOrigin { id: None, first_crc: Some(batch.crc()) };
         } else if !batch.is_control() {
@@ -155,16 +158,16 @@ mod tests {
     #[test]
     fn the_first_batch_is_the_origin_only_once_records_follow_it() {
         let mut origin = LogOrigin::default();
-        let mut note = |offset: i64, time_ms: i64, is_control: bool| {
+        let mut observe = |offset: i64, time_ms: i64, is_control: bool| {
             let builder = BatchBuilder::new().position(offset, 1);
             let mut builder = if is_control { builder.control() } else { builder };
             builder.append(time_ms, None, None, &[]);
-            origin.note(&BatchView::parse(&builder.build()).unwrap().0);
+            origin.observe_batch(&BatchView::parse(&builder.build()).unwrap().0);
             origin.id
         };
-        assert_eq!([note(0, 1, true), note(1, 2, true)], [None; 2]);
-        let first = note(2, 3, false);
-        assert_eq!(note(0, 4, true), None);
-        assert!(first.is_some() && note(1, 3, false).is_some_and(|second| Some(second) != first));
+        assert_eq!([observe(0, 1, true), observe(1, 2, true)], [None; 2]);
+        let first = observe(2, 3, false);
+        assert_eq!(observe(0, 4, true), None);
+        assert!(first.is_some() && observe(1, 3, false).is_some_and(|second| Some(second) != first));
     }
 }

@@ -70,11 +70,11 @@ impl Membership {
                     ". This node has no metadata, so it votes only in a new cluster: start the other voters{hints}"
                 );
             }
-            if let Some((end, witness)) =
+            if let Some((end, node)) =
                 self.replica.quorum.unfetched_committed_end().zip(self.sender_checks.most_advanced_node)
             {
                 hints = format!(
-                    ". Node {witness} has committed metadata up to offset {} in epoch {}, which this node lacks, so it votes only \
+                    ". Node {node} has committed metadata up to offset {} in epoch {}, which this node lacks, so it votes only \
                      for a node that has it. Start all voters. If they were restored or formatted again, see `ringlog cluster \
                      recover --help`{hints}",
                     end.offset, end.epoch
@@ -107,10 +107,10 @@ impl Membership {
         } else if lifecycle.epoch.is_some() && lifecycle.is_due(image, cluster, timer) {
             let heartbeat =
                 lifecycle.heartbeat_request(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
-            let heartbeat = super::clock::with_reading(heartbeat, self.clock.reading(self.system));
-            // The log directories' generation counters let the controller detect a directory that was restored from an
-            // old copy. A single node sends none: its metadata log would be restored together with its partitions, and
-            // reveal nothing.
+            let heartbeat = super::clock::with_clock_reading(heartbeat, self.clock.reading(self.system));
+            // Each log directory has a generation counter, which every periodic test write increments. The counters let
+            // the controller detect a directory that was restored from an old copy. A single node sends none: its
+            // metadata log would be restored together with its partitions, and reveal nothing.
             let flushed = image.has_peers().then(|| lifecycle.probe_files.flushed(&cluster.directory_ids));
             let heartbeat = super::clock::with_field(heartbeat, move |body| {
                 tags::append(tags::DIRECTORY_GENERATIONS, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
@@ -126,7 +126,10 @@ impl Membership {
         }
 
         // The controller registration is retried until it appears in the metadata.
-        if is_ready && !self.sender_checks.is_rejected && self.register_ms.is_some_and(|ms| timer.is_due(ms)) {
+        if is_ready
+            && !self.sender_checks.is_rejected_as_duplicate
+            && self.register_ms.is_some_and(|ms| timer.is_due(ms))
+        {
             self.register_ms = lifecycle.controller_registration(image, cluster).map(|call| {
                 cx.links.call(
                     to,
@@ -159,7 +162,7 @@ impl Membership {
     ) -> Result<Option<Arc<MetadataImage>>, String> {
         let is_first = cx.image.cluster_id().is_none();
         let (committed, controller) = (self.replica.image(), self.replica.controller());
-        if committed.version() == cx.image.version()
+        if committed.end_offset() == cx.image.end_offset()
             && controller.as_ref().map(|(_, at)| at) == cx.image.controller_address()
             && (is_first || health == cx.image.health())
         {
@@ -180,7 +183,7 @@ impl Membership {
         if is_first && !(if cluster.is_broker { self.lifecycle.epoch.is_some() } else { is_current }) {
             return Ok(None);
         }
-        let image = Arc::new(committed.under(controller, health.clone()));
+        let image = Arc::new(committed.with_controller_and_health(controller, health.clone()));
 
         // Auto-join does not add a voter again that was removed. The exceptions are a node whose disk was replaced, and
         // a node that is no longer decommissioned.
@@ -270,11 +273,13 @@ fn lists_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
         && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))
 }
 
-/// Whether all brokers report their logs, but eligible leader replicas (KIP-966) are disabled. Only that feature level
-/// then keeps the controller from electing partition leaders by comparing logs. A cluster that was migrated from Kafka
-/// keeps the feature levels that it had.
+/// Whether all brokers report their replicas' log ends to the controller, but eligible leader replicas (KIP-966) are
+/// disabled. Only that feature level then keeps the controller from electing partition leaders by comparing logs. A
+/// cluster that was migrated from Kafka keeps the feature levels that it had.
 fn lacks_log_comparison(image: &MetadataImage) -> bool {
-    !image.has_elr() && image.brokers().len() > 1 && image.brokers().into_iter().all(|id| image.sends_reports(id))
+    !image.has_elr()
+        && image.brokers().len() > 1
+        && image.brokers().into_iter().all(|id| image.sends_replica_reports(id))
 }
 
 /// Logs the brokers that were fenced or unfenced, and the new voters.

@@ -2,9 +2,11 @@
 //! [`heartbeats`], and the [`probes`] of its disks and of its connections to other brokers. A *shard* is one of the
 //! broker's event loop threads, and owns a subset of the partitions.
 //!
-//! An image's `version()` is the offset up to which it reflects the metadata log. Its `metadata_version()` is the level
-//! of Kafka's `metadata.version` feature. `marks::reached!` is a coverage marker for the simulator, and
-//! `marks::injected_bug!` is false outside the simulator.
+//! A node *has peers* (`MetadataImage::has_peers`) unless it is a single-node cluster, which skips heartbeats and the
+//! other steps that need a second node. `is_ringlog` distinguishes Ringlog nodes from Kafka nodes, because a cluster
+//! has both during a migration. `cx.links` holds the shard's outbound connections, like Kafka's `NetworkClient`.
+//!
+//! `marks::reached!` is a coverage marker for the simulator, and `marks::injected_bug!` is false outside the simulator.
 
 mod balancing;
 mod clock;
@@ -46,9 +48,10 @@ pub(crate) enum MembershipCall {
     Quorum(raft::RequestId, ApiKey),
     Registration,
     /// The registration of a node that has the same id as the active controller at this address.
-    Duplicate(Address),
+    DuplicateRegistration(Address),
     ControllerRegistration,
     Heartbeat,
+    /// An ApiVersions request that checks whether another broker is reachable.
     Probe(Peer),
     /// A chunk of this node's metadata, uploaded during a forced recovery of the quorum.
     RecoveryChunk,
@@ -75,8 +78,11 @@ pub(crate) enum MembershipEvent {
 pub(crate) struct Membership {
     replica: MetadataReplica,
     lifecycle: BrokerLifecycle,
+    /// Detects full, failed and hanging log directories with a periodic test write, the disk *probe*.
     watchdog: Watchdog,
+    /// Checks with ApiVersions requests that the two brokers with the adjacent ids are reachable.
     neighbours: Neighbours,
+    /// Detects clock skew between this node and the majority of the cluster.
     clock: ClockWatch,
     /// The system's monotonic and wall-clock time in this iteration of the event loop.
     system: Now,
@@ -96,7 +102,7 @@ pub(crate) struct Membership {
     /// A write to the metadata log found the disk full, and no probe has found free space since.
     is_log_full: bool,
     /// When the next preferred leader election is due.
-    rebalance_ms: u64,
+    next_preferred_election_ms: u64,
     /// The offset up to which each shard has applied the metadata log.
     applied: Vec<i64>,
     /// The controller to which heartbeats are sent.
@@ -106,8 +112,11 @@ pub(crate) struct Membership {
     /// When the next warning that there is no active controller is due.
     warn_ms: u64,
     is_leaving_quorum: bool,
+    /// A forced recovery (`ringlog cluster recover`), as the surviving controller runs it.
     recovering: recovery::Recovering,
+    /// The upload of this node's newer metadata to that controller.
     recovery_upload: recovery_upload::RecoveryUpload,
+    /// Detects quorum requests from nodes with conflicting metadata or a duplicate node id.
     sender_checks: sender_checks::SenderChecks,
 }
 
@@ -143,7 +152,7 @@ impl Membership {
             uncommitted: None,
             log_failure: None,
             is_log_full: false,
-            rebalance_ms: 0,
+            next_preferred_election_ms: 0,
             applied: vec![0; usize::from(shards)],
             controller: None,
             register_ms: Some(0),
@@ -184,7 +193,7 @@ impl Membership {
         match input {
             ClusterInput::Disk(read) => self.replica.quorum.handle_disk(now.into(), read),
             ClusterInput::SnapshotStored(id, size_bytes) => self.replica.snapshot_stored(id, size_bytes),
-            ClusterInput::MetadataFilesLost => self.replica.replace_log(),
+            ClusterInput::MetadataFilesLost => self.replica.force_snapshot(),
             ClusterInput::MetadataDiskFull => self.is_log_full = true,
             ClusterInput::Leave => self.lifecycle.begin_controlled_shutdown(now.mono_ms),
             _ => unreachable!("the input is for another machine"),
@@ -200,7 +209,7 @@ impl Membership {
         cluster: &ClusterSettings,
     ) -> Result<(), String> {
         if matches!(call, MembershipCall::Heartbeat) {
-            self.on_clock_verdict(outcome, now.mono_ms);
+            self.on_clock_comparison(outcome, now.mono_ms);
         }
         match call {
             MembershipCall::Quorum(id, key) => self.on_quorum_response(now, id, key, outcome),
@@ -208,7 +217,7 @@ impl Membership {
                 let response = outcome.read(BrokerRegistrationResponse::decode);
                 self.lifecycle.handle_registration_response(response, self.replica.image(), cluster, now.mono_ms)?;
             }
-            MembershipCall::Duplicate(at) => return Err(self.duplicate_id_message(&at)),
+            MembershipCall::DuplicateRegistration(at) => return Err(self.duplicate_id_message(&at)),
             // The response is ignored, because the committed metadata shows whether the registration succeeded.
             MembershipCall::ControllerRegistration => {}
             MembershipCall::Heartbeat => {

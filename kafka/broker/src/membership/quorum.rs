@@ -27,7 +27,7 @@ use crate::request::Request;
 use crate::settings::ClusterSettings;
 use protocol::batch::iter_batches;
 use protocol::{ApiKey, ErrorCode, VersionRange};
-use raft::{Alarm, LeaderAndEpoch, Quorum, ReplyTo};
+use raft::{AlarmKind, LeaderAndEpoch, Quorum, ReplyTo};
 use std::sync::Arc;
 
 impl Membership {
@@ -129,7 +129,7 @@ impl Membership {
     /// Appends a controller change to the log. If the quorum does not accept all of it, this node resigns, and the next
     /// controller starts from what the log has.
     pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8], from: &Controller) {
-        let (applied, next) = (self.replica.image().version(), from.newest());
+        let (applied, next) = (self.replica.image().end_offset(), from.newest());
         let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
         let is_only_change = quorum.log_end().offset == applied && from.last_unfinished() == Some(ticket);
         match iter_batches(batches)
@@ -140,8 +140,8 @@ impl Membership {
                 self.uncommitted = Some((ticket, Offset(end)));
                 // Reuse the controller's image at the commit, instead of replaying the records. Startup and topic
                 // creation would otherwise wait for a second pass over every partition.
-                if is_only_change && end == next.version() && !next.has_peers() {
-                    self.replica.planned = Some(MetadataImage::clone(next));
+                if is_only_change && end == next.end_offset() && !next.has_peers() {
+                    self.replica.planned_image = Some(MetadataImage::clone(next));
                 }
             }
             // The leadership is already lost, and the `Leader` event that follows replaces the controller.
@@ -191,8 +191,9 @@ impl Membership {
             tracing::warn!("fencing broker {id}: its heartbeats have stopped");
         }
         plan.fence_together(&expired);
-        // Store the generation counters that the expired brokers last reported for their log directories. A lower
-        // counter at a later registration reveals a directory that was restored from an old copy.
+        // Each log directory has a generation counter that increases while its broker runs. Store the values that the
+        // expired brokers last reported. A lower counter at a later registration reveals a directory that was restored
+        // from an old copy.
         expired.iter().for_each(|id| controller.generations.store(&mut plan, *id));
         controller.generations.store_if_due(&mut plan, timer.now_ms);
         plan.run_unclean_recovery(&mut controller.replica_log_reports, &controller.sessions, timer.now_ms);
@@ -201,12 +202,12 @@ impl Membership {
         controller.rejected_registrations.expire(&mut plan, timer.now_ms);
         timer.wake_at(controller.sessions.deadline_ms());
         if let Some(ms) = plan.image().leader_rebalance_ms(cluster.rebalance_interval_ms)
-            && timer.is_due(self.rebalance_ms)
+            && timer.is_due(self.next_preferred_election_ms)
             && !plan.rebalance_leaders()
         {
-            self.rebalance_ms = timer.after(ms);
+            self.next_preferred_election_ms = timer.after(ms);
         }
-        self.record_rejected_nodes(&mut plan);
+        self.record_nodes_ahead_of_recovery(&mut plan);
         if should_upgrade_kraft_version(&self.replica.quorum, plan.image()) {
             // The upgrade is rejected until all voters have reported their directory ids.
             let _ = self.replica.quorum.upgrade_kraft_version(now.into());
@@ -279,23 +280,24 @@ impl Membership {
                 }
                 raft::Effect::LoadSnapshot(_) => self.apply_rejected_duplicate_nodes(cx.now, cluster),
                 raft::Effect::Leader(leader) => return Some(MembershipEvent::Leader(leader)),
-                raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::InconsistentClusterId)) => tracing::error!(
-                    "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
-                     Keep the log directories that have your records, and do not edit their cluster.id. Start the \
-                     other with an empty directory: it joins",
-                    cx.settings.cluster_id.as_deref().unwrap_or_default()
-                ),
-                // This node advertises the leader's address, and would send its followers there once elected. Static
-                // voters are not affected, because their configured addresses override the advertised ones.
-                raft::Effect::Alarm(Alarm::Refused(at, ErrorCode::DuplicateVoter)) if cluster.voters.is_empty() => {
-                    let why = format!("advertised.listeners: {at} is the active controller's address; use this node's");
-                    return Some(MembershipEvent::Failed(why));
-                }
-                raft::Effect::Alarm(alarm) => match alarm.as_duplicate_node_id() {
+                raft::Effect::Alarm(alarm) => match alarm.kind() {
+                    AlarmKind::RequestRejected(at, ErrorCode::InconsistentClusterId) => tracing::error!(
+                        "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
+                         Keep the log directories that have your records, and do not edit their cluster.id. Start the \
+                         other with an empty directory: it joins",
+                        cx.settings.cluster_id.as_deref().unwrap_or_default()
+                    ),
+                    // This node advertises the leader's address, and would send its followers there once elected. Static
+                    // voters are not affected, because their configured addresses override the advertised ones.
+                    AlarmKind::RequestRejected(at, ErrorCode::DuplicateVoter) if cluster.voters.is_empty() => {
+                        let why =
+                            format!("advertised.listeners: {at} is the active controller's address; use this node's");
+                        return Some(MembershipEvent::Failed(why));
+                    }
                     // The leader has this node's id. If this node is a broker, it sends BrokerRegistration to that
                     // leader anyway. The controller learns of the duplicate id from the request, and rejects this
                     // process from then on.
-                    Some(at) if cluster.is_broker => {
+                    AlarmKind::DuplicateNodeId(at) if cluster.is_broker => {
                         let call = self.lifecycle.registration_request(
                             self.replica.image(),
                             cluster,
@@ -303,15 +305,17 @@ impl Membership {
                         );
                         let deadline_ms = cx.now.mono_ms + cluster.quorum_timeouts.request_ms;
                         cx.links.call(
-                            at,
+                            &at,
                             Channel::Heartbeats,
                             call,
-                            MembershipCall::Duplicate(at.clone()),
+                            MembershipCall::DuplicateRegistration(at.clone()),
                             deadline_ms,
                         );
                     }
-                    Some(at) => return Some(MembershipEvent::Failed(self.duplicate_id_message(at))),
-                    None => tracing::error!("controller quorum: {alarm}"),
+                    AlarmKind::DuplicateNodeId(at) => {
+                        return Some(MembershipEvent::Failed(self.duplicate_id_message(&at)));
+                    }
+                    _ => tracing::error!("controller quorum: {alarm}"),
                 },
                 raft::Effect::Stopped => return Some(MembershipEvent::Stopped),
             }
@@ -351,7 +355,7 @@ impl Membership {
         if let (Some(id), Some(previous_controller)) = (predecessor, &self.controller)
             && cx.links.is_connection_refused(previous_controller)
         {
-            controller.sessions.note_exited(id);
+            controller.sessions.mark_exited(id);
         }
         // Brokers that are not voters must first discover this controller. While slow disks extend the quorum's
         // timeouts, that takes longer, so their sessions are extended too.
@@ -363,10 +367,10 @@ impl Membership {
             plan.abort_transaction();
         }
         plan.bootstrap();
-        plan.register_only_broker(self.lifecycle.incarnation);
+        plan.register_single_node_broker(self.lifecycle.incarnation);
         plan.activate();
         controller.stage(plan);
-        self.rebalance_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));
+        self.next_preferred_election_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));
         Some(controller)
     }
 }

@@ -1,4 +1,5 @@
-//! What the metadata log says of its own voters. With `kraft.version` 0 they are in the configuration and nothing is said here.
+//! The quorum's state according to the metadata log's control records. With `kraft.version` 0 the voters are in the
+//! configuration, and the log has no voter set.
 
 use protocol::messages::quorum_records::{Endpoint, KRaftVersionFeature, Voter};
 use protocol::messages::{KRaftVersionRecord, SnapshotHeaderRecord, VotersRecord};
@@ -18,7 +19,7 @@ pub struct QuorumState {
     /// The newest record of them, as it came.
     voters: Vec<u8>,
     /// Who could vote when the last leader was elected, wherever the voters are written down.
-    electorate: Vec<i32>,
+    last_election_voters: Vec<i32>,
 }
 
 impl QuorumState {
@@ -34,7 +35,7 @@ impl QuorumState {
         let record = QuorumRecord::Voters(VotersRecord { version_: 0, voters: vec![voter] });
         #[expect(clippy::expect_used, reason = "version 0 has every field")]
         record.encode(&mut w).expect("it can be written");
-        Self { epoch: 0, version: 1, voters: w.into_bytes().unwrap_or_default(), electorate: vec![node] }
+        Self { epoch: 0, version: 1, voters: w.into_bytes().unwrap_or_default(), last_election_voters: vec![node] }
     }
 
     /// Ids and directories of the voters, where the log names them.
@@ -56,18 +57,18 @@ impl QuorumState {
         self.version
     }
 
-    /// Who could vote in the last election, as far as the log has it.
-    pub fn electorate(&self) -> &[i32] {
-        &self.electorate
+    /// The voters that the latest LeaderChange record lists.
+    pub fn last_election_voters(&self) -> &[i32] {
+        &self.last_election_voters
     }
 
     /// Takes note of a control record.
-    pub(super) fn note(&mut self, record: &QuorumRecord<'_>, value: &[u8]) {
+    pub(super) fn apply_control_record(&mut self, record: &QuorumRecord<'_>, value: &[u8]) {
         match record {
             QuorumRecord::KRaftVersion(record) => self.version = record.k_raft_version,
             QuorumRecord::Voters(_) => self.voters = value.to_vec(),
             QuorumRecord::LeaderChange(change) => {
-                self.electorate = change.voters.iter().map(|voter| voter.voter_id).collect();
+                self.last_election_voters = change.voters.iter().map(|voter| voter.voter_id).collect();
             }
             _ => {}
         }

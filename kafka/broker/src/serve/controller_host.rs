@@ -244,7 +244,7 @@ impl<S: Storage> Broker<S> {
         if key == ApiKey::DeleteTopics
             && topic_deletions::is_backed_up(&self.image)
             && let Some(timeout_ms) =
-                k20_delete_topics::patience_ms(&newest, Access::new(&newest, &request.client, key), request)
+                k20_delete_topics::deletion_timeout_ms(&newest, Access::new(&newest, &request.client, key), request)
         {
             topic_deletions.push_deletion(controller, (request.clone(), planner), timeout_ms, self.now);
             self.drive_controller();
@@ -357,7 +357,7 @@ impl<S: Storage> Broker<S> {
         self.controller_host.controller = None;
         self.controller_host.uncommitted.handle_resignation();
         for waiter in self.controller_host.take(|_| true) {
-            self.resolve(waiter, Err(ErrorCode::NotController));
+            self.complete_pending_change(waiter, Err(ErrorCode::NotController));
         }
         for (request, planner) in self.controller_host.topic_deletions.take_all() {
             match self.controller_host.envelopes.remove(&request.origin) {
@@ -375,7 +375,7 @@ impl<S: Storage> Broker<S> {
         // Until the backup's next restore point, a restore would treat the deleted topic as one that still exists.
         let is_deletion = request.header.key == ApiKey::DeleteTopics && topic_deletions::is_backed_up(&self.image);
         if let Some(controller) = self.controller_host.controller().filter(|_| is_deletion) {
-            topic_deletions::request_point(controller);
+            topic_deletions::request_restore_point(controller);
             self.drive_controller();
         }
     }
@@ -389,11 +389,11 @@ impl<S: Storage> Broker<S> {
                 ControllerOutput::Append { ticket, batch } => self.append_to_quorum(ticket, &batch),
                 // There is nothing to send: the shards get their images from the quorum's commits, as on every other
                 // node. So only acknowledge the image, by its metadata log offset.
-                ControllerOutput::Publish(image) => controller.applied(CONTROLLER, image.version()),
+                ControllerOutput::Publish(image) => controller.applied(CONTROLLER, image.end_offset()),
                 ControllerOutput::Done { ticket, result } => {
                     self.controller_host.uncommitted.handle_done(ticket, result);
                     for waiter in self.controller_host.take(|waiting| waiting.ticket == ticket) {
-                        self.resolve(waiter, result);
+                        self.complete_pending_change(waiter, result);
                     }
                 }
             }
@@ -402,7 +402,7 @@ impl<S: Storage> Broker<S> {
 
     /// Sends the response of a change that was committed, has failed or has timed out. NOT_CONTROLLER goes in the
     /// envelope, so that the forwarding broker retries.
-    fn resolve(
+    fn complete_pending_change(
         &mut self,
         PendingChange { origin, header, mut response, .. }: PendingChange,
         result: Result<(), ErrorCode>,
@@ -430,7 +430,7 @@ impl<S: Storage> Broker<S> {
         }
         if self.controller_host.deadline().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
             for waiter in self.controller_host.take(|waiting| waiting.deadline_ms <= now_ms) {
-                self.resolve(waiter, Err(ErrorCode::RequestTimedOut));
+                self.complete_pending_change(waiter, Err(ErrorCode::RequestTimedOut));
             }
         }
 

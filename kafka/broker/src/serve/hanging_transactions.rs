@@ -23,12 +23,13 @@ use std::sync::Arc;
 const RETRY_MS: u64 = 100;
 
 /// Open transactions, each with its partition and producer id.
-pub(super) type Suspects = Vec<(PartitionKey, i64, OpenTransaction)>;
+pub(super) type PossiblyHanging = Vec<(PartitionKey, i64, OpenTransaction)>;
 
-/// The transactions that were open at startup, and that no coordinator has claimed yet.
+/// The transactions that were open at startup, and that no coordinator has reported as its own yet. They are suspected
+/// of hanging.
 #[derive(Debug, Default)]
 pub(super) struct HangingTransactions {
-    suspects: Suspects,
+    suspects: PossiblyHanging,
     /// When the coordinators are queried next, in monotonic milliseconds.
     due_ms: u64,
 }
@@ -47,12 +48,12 @@ impl HangingTransactions {
     }
 
     /// If a check is due, returns the suspects and the operation to send to all coordinators.
-    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(Suspects, TxnOperation)> {
+    pub(super) fn poll_query(&mut self, now: Now, image: &MetadataImage) -> Option<(PossiblyHanging, TxnOperation)> {
         if self.next_deadline()? > now.mono_ms {
             return None;
         }
         let producer_ids = self.suspects.iter().map(|(_, producer_id, _)| *producer_id).collect();
-        let filter = Filter { producer_ids, metadata_offset: image.version(), ..Filter::default() };
+        let filter = Filter { producer_ids, metadata_offset: image.end_offset(), ..Filter::default() };
         Some((std::mem::take(&mut self.suspects), TxnOperation::List(Arc::new(filter))))
     }
 
@@ -62,9 +63,9 @@ impl HangingTransactions {
         now: Now,
         partitions: &Partitions<impl Storage>,
         image: &MetadataImage,
-        mut suspects: Suspects,
+        mut suspects: PossiblyHanging,
         results: &[TxnResult],
-    ) -> Suspects {
+    ) -> PossiblyHanging {
         if partitions.has_peers || results.contains(&Err(ErrorCode::CoordinatorNotAvailable)) {
             return Vec::new();
         }
@@ -108,8 +109,13 @@ impl<S: Storage> Broker<S> {
     /// Appends an abort marker. Its result is ignored: the next check finds out whether the transaction is still open.
     pub(super) fn abort_hanging(&mut self, (key, producer_id, open): (PartitionKey, i64, OpenTransaction)) {
         let marker = Marker { is_commit: false, coordinator_epoch: 0 };
-        let params =
-            TxnMarkerParams { producer_id, epoch: open.epoch.max(0), marker, bumps_epoch: false, may_be_stale: false };
+        let params = TxnMarkerParams {
+            producer_id,
+            epoch: open.epoch.max(0),
+            marker,
+            bumps_epoch: false,
+            checks_coordinator_epoch: false,
+        };
         let request_id = self.pending_requests.next_id();
         self.handle_partition_requests(
             self.shard,

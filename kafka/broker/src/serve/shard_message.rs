@@ -69,7 +69,7 @@ pub enum ShardMessage<C: Chunk> {
 
     /// Shard 0 publishes a newer metadata image.
     Image(Arc<MetadataImage>),
-    /// The sender has applied the image with this version.
+    /// The sender has applied the image whose end offset in the metadata log is `version`.
     ImageApplied { version: i64 },
     /// Asks shard 0 to request the creation of this topic, unless it exists.
     EnsureTopic { name: Arc<str> },
@@ -161,12 +161,13 @@ impl<S: Storage> Broker<S> {
             }
             ShardMessage::PreferredDir(preference) => self.log_dirs.set_preferred_dir(preference),
             ShardMessage::Image(image) => {
-                let version = image.version();
+                let end_offset = image.end_offset();
                 self.apply_image(image);
-                self.effects.push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { version } });
+                self.effects
+                    .push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { version: end_offset } });
             }
-            ShardMessage::ImageApplied { version } => self.cluster.shard_applied(from, version),
-            ShardMessage::ShutdownAllowed => self.cluster.leave(),
+            ShardMessage::ImageApplied { version: end_offset } => self.cluster.shard_applied(from, end_offset),
+            ShardMessage::ShutdownAllowed => self.cluster.complete_shutdown(),
             ShardMessage::DisconnectClients => {
                 self.connections.disconnect_clients(connection_context!(self), self.request_clock_us)
             }

@@ -5,7 +5,7 @@
 //! sends markers to partitions.
 
 use super::cluster::context;
-use super::hanging_transactions::Suspects;
+use super::hanging_transactions::PossiblyHanging;
 use crate::api::{
     k22_init_producer_id, k24_add_partitions_to_txn, k25_add_offsets_to_txn, k26_end_txn, k65_describe_transactions,
     k66_list_transactions,
@@ -35,7 +35,7 @@ pub(super) enum TxnCaller<C> {
     /// Partition leaders that verify that they are in a producer's transaction (KIP-890).
     Partitions(Verifications),
     /// The check for hanging transactions, with the open transactions that may be hanging.
-    Suspects(Suspects),
+    HangingCheck(PossiblyHanging),
 }
 
 impl TxnVerification {
@@ -43,6 +43,7 @@ impl TxnVerification {
     /// broker adds the partition itself.
     pub(crate) fn configured(image: &MetadataImage, id: &str, adds_partition: bool) -> TxnVerification {
         let setting = || image.layers().broker_value("transaction.partition.verification.enable");
+        // With verification disabled, the batch counts as verified from the start.
         let is_verified = !adds_partition && setting().and_then(|(value, _)| boolean(value.trim())) == Some(false);
         TxnVerification { transactional_id: Arc::from(id), adds_partition, is_verified }
     }
@@ -115,7 +116,7 @@ impl<S: Storage> Broker<S> {
     pub(super) fn complete_txn_operations(&mut self, caller: TxnCaller<S::Chunk>, results: &[TxnResult]) {
         let request = match caller {
             TxnCaller::Client(request) => request,
-            TxnCaller::Suspects(suspects) => {
+            TxnCaller::HangingCheck(suspects) => {
                 let hanging = self.hanging_transactions.handle_results(
                     self.now,
                     &self.partitions,
@@ -202,8 +203,13 @@ impl<S: Storage> Broker<S> {
         let bumps_epoch = markers.version >= TRANSACTION_VERSION_2;
         // Only a cluster with other brokers can have a newer coordinator.
         let checks_coordinator_epoch = self.image.has_peers();
-        let params =
-            TxnMarkerParams::new(markers.producer_id, markers.epoch, marker, bumps_epoch, checks_coordinator_epoch);
+        let params = TxnMarkerParams {
+            producer_id: markers.producer_id,
+            epoch: markers.epoch,
+            marker,
+            bumps_epoch,
+            checks_coordinator_epoch,
+        };
 
         let mut by_leader = self.coordinators.transactions.route_markers(self.now, &self.image, markers);
         if let Some(local) = by_leader.remove(&self.settings.node_id) {

@@ -8,7 +8,7 @@ use super::settings::TxnSettings;
 use super::state::TxnId;
 use crate::Now;
 use crate::controller::producer_ids::Block;
-use crate::coordinator::Load;
+use crate::coordinator::LoadState;
 use crate::group::memory::OversizedNameBudget;
 use crate::group::offsets::TopicPartition;
 use crate::memory::Pool;
@@ -67,14 +67,14 @@ pub(crate) struct TxnCoordinator {
     pub(crate) partition_count: i32,
     /// The time of the current call.
     pub(super) now: Now,
-    pub(super) partitions: BTreeMap<i32, Load>,
+    pub(super) partitions: BTreeMap<i32, LoadState>,
     /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
-    /// The memory budget for oversized transactional id strings.
+    /// The separate memory limit for transactional ids of more than 512 bytes.
     pub(super) oversized_names: OversizedNameBudget,
     /// The shard's share of `transaction.state.bytes.max`.
     pub(crate) memory: Pool,
-    /// Counts the partitions' part of `memory`.
+    /// The part of `memory` that the partition sets of transactions use.
     pub(super) partition_memory: Pool,
     /// The requests of each id that wait for its previous transaction to complete, or for a block of producer ids, in
     /// order of arrival.
@@ -102,7 +102,7 @@ pub(crate) struct TxnCoordinator {
     /// The deadline of each append in flight, by token, in monotonic milliseconds. An append that has timed out has
     /// none.
     pub(super) append_deadlines: BTreeMap<u64, u64>,
-    /// The last sequence number that was given to an append (its token) or to a transaction's markers (their sequence).
+    /// The counter from which append tokens and [`Markers::marker_sequence`] are assigned.
     pub(super) last_token: u64,
     pub(super) outputs: VecDeque<TxnOutput>,
 }
@@ -224,7 +224,7 @@ mod tests {
         let later = Now { mono_ms: DEFER_MS, ..now };
         it.handle_timers(later);
         assert_eq!(drain_outputs(&mut it, later), 1);
-        assert_eq!(it.entries[&id].replicated.as_ref().map(|it| it.state), Some(State::CompleteCommit));
+        assert_eq!(it.entries[&id].durable_state.as_ref().map(|it| it.state), Some(State::CompleteCommit));
         assert!(it.next_deadline() > Some(HOLD_MS), "the request that waited for a producer id has left a timer");
     }
 }

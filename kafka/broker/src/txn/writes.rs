@@ -38,7 +38,7 @@ impl TxnCoordinator {
         // The timeout runs from the transaction's first partition. Adding more does not extend it.
         let is_open = |state: &&Transaction| state.state == State::Ongoing;
         if let Some(begun) = state.as_ref().filter(is_open).filter(|_| entry.newest_state().filter(is_open).is_none()) {
-            entry.abort_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
+            entry.timeout_deadline_ms = self.now.mono_ms + u64::from(begun.timeout_ms.unsigned_abs());
         }
 
         // Each record holds the full state, so an unsubmitted one is replaced. Its responses then wait for the new
@@ -58,8 +58,8 @@ impl TxnCoordinator {
         !self.outputs.is_empty() || !self.unsubmitted.is_empty()
     }
 
-    /// Returns the next action. Records are submitted last, so that all changes to an id since the last call
-    /// share one.
+    /// Returns the next action. Records are submitted last, so that all changes to an id since the last call share one
+    /// record.
     pub(crate) fn poll(&mut self) -> Option<TxnOutput> {
         while self.outputs.is_empty() {
             let id = self.unsubmitted.pop_front()?;
@@ -115,12 +115,12 @@ impl TxnCoordinator {
                 .map(|(reply_to, response)| TxnOutput::OperationResult(reply_to, result.and(response))),
         );
         if result.is_ok() {
-            (entry.replicated, entry.pending_markers) = (state, None);
+            (entry.durable_state, entry.pending_markers) = (state, None);
         }
         entry.update_memory_charge(&id);
         if entry.writes.is_empty() {
             entry.writes.shrink_to_fit();
-            if entry.replicated.is_none() {
+            if entry.durable_state.is_none() {
                 self.entries.remove(&id);
             }
         }

@@ -22,7 +22,8 @@ use std::sync::Arc;
 pub(crate) struct Resolved {
     /// The names of the matching topics.
     pub(crate) topics: Arc<BTreeSet<Arc<str>>>,
-    /// The metadata log offset of the image that the regular expression was matched against.
+    /// The metadata log offset of the image that the regular expression was matched against. Kafka's record calls it
+    /// `Version`.
     pub(crate) version: i64,
     /// When it was matched, in wall-clock milliseconds.
     pub(crate) matched_wall_ms: i64,
@@ -97,7 +98,7 @@ impl ConsumerGroup {
             return step.cx.memory.pool.warn(step.cx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
-        let (version, matched_wall_ms) = (step.cx.image.version(), step.cx.now.wall_ms);
+        let (version, matched_wall_ms) = (step.cx.image.end_offset(), step.cx.now.wall_ms);
         let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {

@@ -32,7 +32,8 @@ pub(crate) fn was_in_sync(partition: &PartitionImage, broker: i32) -> bool {
 }
 
 impl MetadataImage {
-    /// Whether any other node votes, is registered or is in a linked region, so that it might take over from this one.
+    /// Whether there is another node that could take over from this one: a voter, a registered node, or a node of a
+    /// cluster in another region that is linked for replication. It is false in a single-node cluster.
     pub fn has_peers(&self) -> bool {
         self.has_local_peers() || (self.settings.has_inter_broker_listener() && self.names_other_region())
     }
@@ -41,7 +42,9 @@ impl MetadataImage {
     pub(crate) fn has_local_peers(&self) -> bool {
         let me = self.settings.node_id;
         self.settings.has_inter_broker_listener()
-            && (!self.settings.cluster().is_broker || self.quorum.electorate() != [me] || self.names_peer_of(me))
+            && (!self.settings.cluster().is_broker
+                || self.quorum.last_election_voters() != [me]
+                || self.names_peer_of(me))
     }
 
     /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
@@ -96,7 +99,7 @@ impl MetadataImage {
         self.layers().cluster.get(duplicate::KEY).map(|list| Duplicate::parse_list(list)).unwrap_or_default()
     }
 
-    /// Whether it is a Ringlog.
+    /// Whether this broker runs Ringlog, and not Kafka.
     pub fn is_ringlog(&self, id: i32) -> bool {
         self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPLICATION))
     }
@@ -107,7 +110,7 @@ impl MetadataImage {
     }
 
     /// Whether a broker sends replica reports. One that is not registered holds nothing up.
-    pub(crate) fn sends_reports(&self, id: i32) -> bool {
+    pub(crate) fn sends_replica_reports(&self, id: i32) -> bool {
         self.broker(id).is_none_or(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))
     }
 
@@ -118,12 +121,12 @@ impl MetadataImage {
 
     /// Whether the cluster may store what Kafka and release 19c43844 misread.
     pub(crate) fn allows_new_formats(&self) -> bool {
-        !self.is_upgrade_pending() && self.brokers().into_iter().all(|id| self.sends_reports(id))
+        !self.is_upgrade_pending() && self.brokers().into_iter().all(|id| self.sends_replica_reports(id))
     }
 
     /// Whether a partition has several replicas, and all of them send reports.
     pub(crate) fn has_reports(&self, partition: &PartitionImage) -> bool {
-        partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_reports(*id))
+        partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_replica_reports(*id))
     }
 
     /// Whether a leader from outside the ISR is elected by [comparing logs](crate::controller::compare).
@@ -274,7 +277,7 @@ impl MetadataImage {
     }
 
     /// This image, under that controller and on a node of that health.
-    pub(crate) fn under(&self, controller: Option<(i32, Address)>, health: NodeHealth) -> Self {
+    pub(crate) fn with_controller_and_health(&self, controller: Option<(i32, Address)>, health: NodeHealth) -> Self {
         Self { controller: controller.map(Arc::new), health: Arc::new(health), ..self.clone() }
     }
 

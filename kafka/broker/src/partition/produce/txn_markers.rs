@@ -17,8 +17,8 @@ impl<S: Storage> Partitions<S> {
     /// Appends a marker, and responds once the high watermark has passed it. `decided_ms` is the time of the
     /// coordinator's prepare record, if known.
     ///
-    /// An ordinary marker is checked, appended and awaited. The two special cases, a rollback marker and a read-only
-    /// region, arise only with replication between regions.
+    /// An ordinary marker is validated and appended, and its response then waits in the purgatory. The two special
+    /// cases, a rollback marker and a read-only region, arise only with replication between regions.
     pub(super) fn try_append_marker(
         &mut self,
         now: Now,
@@ -40,7 +40,7 @@ impl<S: Storage> Partitions<S> {
         if partition.region.is_read_only()
             && partition.leader().is_ok()
             && !is_rollback
-            && open.is_none_or(|open| Offset(open.first) < partition.first_own_offset(&self.store))
+            && open.is_none_or(|open| Offset(open.first) < partition.first_offset_as_primary(&self.store))
         {
             self.respond(reply_to, PartitionResponse::WriteTxnMarker(Ok(())));
             return Ok(Attempt::Done);
@@ -92,8 +92,7 @@ impl<C> Partition<C> {
         if !(0..Marker::GAP_PRODUCER_ID).contains(&producer_id) || epoch < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
-        if params.checks_coordinator_epoch() && marker.coordinator_epoch < self.producers.coordinator_epoch(producer_id)
-        {
+        if params.checks_coordinator_epoch && marker.coordinator_epoch < self.producers.coordinator_epoch(producer_id) {
             return Err(ErrorCode::TransactionCoordinatorFenced);
         }
 

@@ -228,9 +228,12 @@ impl GroupCoordinator {
             }
             Continuation::Modern { deferred } => {
                 let group = self.groups.get_mut(&id).filter(|group| group.incarnation == incarnation);
-                if let Some(Group { kind: GroupKind::Modern(state), .. }) = group {
-                    state.persistence().on_stored(&id, token, result);
-                }
+                let result = match group {
+                    Some(Group { kind: GroupKind::Modern(state), .. }) => {
+                        state.persistence().on_stored(&id, token, result)
+                    }
+                    Some(_) | None => result,
+                };
                 deferred.into_iter().for_each(|deferred| deferred.complete(&mut self.cx, result));
             }
             Continuation::Assign { generation, assignment, .. } => {

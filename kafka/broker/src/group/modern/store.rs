@@ -56,6 +56,8 @@ pub(crate) struct PersistenceState {
     /// Removed members whose tombstones are not known to be durable.
     removed_members: BTreeSet<MemberId>,
     last_append: Option<AppendToken>,
+    /// The error of the latest failed append, and the last append that was in flight then.
+    failed_through: Option<(ErrorCode, AppendToken)>,
 }
 
 impl PersistenceState {
@@ -64,15 +66,29 @@ impl PersistenceState {
         self.removed_members.insert(id.clone());
     }
 
-    /// Records the result of an append.
-    pub(crate) fn on_stored(&mut self, group: &GroupId, token: AppendToken, result: Result<(), ErrorCode>) {
+    /// Records the result of an append, and returns the result for the responses that wait for it. An append that was in
+    /// flight behind a failed one counts as failed too, because its responses may reveal the state that the log lacks.
+    pub(crate) fn on_stored(
+        &mut self,
+        group: &GroupId,
+        token: AppendToken,
+        result: Result<(), ErrorCode>,
+    ) -> Result<(), ErrorCode> {
         match result {
             Err(error) => {
                 tracing::warn!(%group, ?error, "a change of a group was not stored");
                 self.needs_snapshot = true;
+                // An oversized record would fail every snapshot too, and so one member would stop the whole group.
+                if error != ErrorCode::MessageTooLarge {
+                    self.failed_through = self.last_append.map(|last| (error, last));
+                }
             }
             Ok(()) if self.last_append == Some(token) && !self.needs_snapshot => self.removed_members.clear(),
             Ok(()) => {}
+        }
+        match self.failed_through {
+            Some((error, last)) if token.0 <= last.0 => result.and(Err(error)),
+            Some(_) | None => result,
         }
     }
 }

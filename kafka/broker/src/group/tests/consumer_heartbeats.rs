@@ -342,6 +342,24 @@ fn the_group_is_rewritten_after_a_failed_append() {
 }
 
 #[test]
+fn a_response_fails_if_an_earlier_append_that_it_builds_on_has_failed() {
+    let mut s = Scene::with_topics(&[("t", 2)]);
+    s.settled(&["a"]);
+    s.disk(Disk::Stalled);
+    let (first, second) = (s.beat(Beat::join("b")), s.beat(Beat::join("c")));
+    let (token, _) = s.waiting.pop_front().unwrap();
+    s.coordinator.appended(s.now, token, Err(ErrorCode::KafkaStorageError));
+    s.disk(Disk::Fine);
+    assert_eq!(s.beat_reply(first), Err(ErrorCode::NotCoordinator));
+    assert_eq!(
+        s.beat_reply(second),
+        Err(ErrorCode::NotCoordinator),
+        "its group epoch counts the member that the log lacks"
+    );
+    s.beat_now(Beat::join("c")).unwrap();
+}
+
+#[test]
 fn a_restart_keeps_members_and_their_assignments() {
     let mut s = Scene::with_topics(&[("t", 5)]);
     let mut clients = vec![Client::new("a"), Client::new("b"), Client::new("c")];

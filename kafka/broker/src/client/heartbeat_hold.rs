@@ -11,7 +11,7 @@ use crate::io::ShardId;
 /// The group protocols in which a client's heartbeat responses may be held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HeartbeatHold {
-    /// None: the client is unknown, or is blocked meanwhile.
+    /// Never hold a response: the client is unknown, or sends no other request while a heartbeat is in flight.
     #[default]
     None,
     /// The classic protocol: the client sends its next heartbeat on schedule, and other requests at once.
@@ -32,7 +32,7 @@ impl HeartbeatHold {
         match (software, numbers.next(), numbers.next()) {
             // Up to 3.7 a member of the consumer protocol cannot leave while a heartbeat is under way.
             ("apache-kafka-java", Some(3), Some(8..)) | ("apache-kafka-java", Some(4), _) => HeartbeatHold::Both,
-            // Other vendors number their releases differently.
+            // Older Java clients, and vendor builds such as Confluent's 7.x, whose versions do not map to Kafka's.
             ("apache-kafka-java", ..) => HeartbeatHold::Classic,
             _ => HeartbeatHold::None,
         }

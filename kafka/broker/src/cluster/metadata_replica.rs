@@ -6,7 +6,7 @@ use super::links::IN_PROCESS;
 use super::provenance::LogOrigin;
 use super::{FoundMetadata, empty_image};
 use crate::controller::limits::{DELETION_MS, SNAPSHOT_EVERY_BYTES};
-use crate::controller::recovery::is_before_election;
+use crate::controller::recovery::awaits_first_election_after_recovery;
 use crate::io::Now;
 use crate::metadata::features::RINGLOG_VERSION;
 use crate::metadata::replay::{Replay, ReplayError};
@@ -97,7 +97,7 @@ impl MetadataReplica {
             make_only_voter(&mut config, settings, recovery.voters())?;
         }
         let recovered = cluster.controller.as_ref().and_then(|_| recovered_image(&replay, &found.log));
-        if recovered.as_ref().is_some_and(|image| is_before_election(image, settings.node_id)) {
+        if recovered.as_ref().is_some_and(|image| awaits_first_election_after_recovery(image, settings.node_id)) {
             recovery = recovery.with_candidacy_suspended();
         }
         let quorum = Quorum::new(now.into(), config, recovery)?;

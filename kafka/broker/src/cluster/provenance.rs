@@ -13,7 +13,7 @@ use raft::{OffsetAndEpoch, Request};
 
 /// The maximum number of incarnation ids in a request. A process that was rejected for a duplicate node id is recorded
 /// again at each start that reaches the controller.
-pub(crate) const PROCESSES_MAX: usize = 8;
+pub(crate) const INCARNATION_IDS_MAX: usize = 8;
 
 /// The sender of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,8 +22,8 @@ pub(crate) struct SenderInfo {
     pub(crate) origin: Option<u64>,
     /// The sender has the log up to here, and knows that it is committed.
     pub(crate) committed: OffsetAndEpoch,
-    /// The incarnation id of the sender, then those of the last processes in its log directory.
-    pub(crate) processes: Vec<Uuid>,
+    /// The incarnation id of the sender, then those of the earlier processes that used its log directory, newest first.
+    pub(crate) incarnation_ids: Vec<Uuid>,
     /// The listener of a node that is only a controller.
     pub(crate) address: Option<String>,
 }
@@ -68,8 +68,8 @@ impl SenderInfo {
         let mut field = self.origin.unwrap_or(0).to_be_bytes().to_vec();
         field.extend(self.committed.epoch.to_be_bytes());
         field.extend(self.committed.offset.to_be_bytes());
-        field.push(self.processes.len() as u8);
-        field.extend(self.processes.iter().flat_map(|id| id.0));
+        field.push(self.incarnation_ids.len() as u8);
+        field.extend(self.incarnation_ids.iter().flat_map(|id| id.0));
         field.extend(self.address.iter().flat_map(|address| address.bytes()));
 
         let mut body = plain.as_bytes().to_vec();
@@ -90,10 +90,10 @@ impl SenderInfo {
         let origin = Some(field.i64()?.cast_unsigned()).filter(|id| *id != 0);
         let committed = OffsetAndEpoch { epoch: field.i32()?, offset: field.i64()? };
         let count = usize::from(field.take(1)?[0]);
-        let processes = (0..count).map(|_| field.uuid()).collect::<Result<_, _>>()?;
+        let incarnation_ids = (0..count).map(|_| field.uuid()).collect::<Result<_, _>>()?;
         let rest = field.remaining();
         let address = Some(String::from_utf8_lossy(field.take(rest)?).into_owned()).filter(|it| !it.is_empty());
-        Ok(Some(SenderInfo { origin, committed, processes, address }))
+        Ok(Some(SenderInfo { origin, committed, incarnation_ids, address }))
     }
 }
 
@@ -129,7 +129,7 @@ mod tests {
         let provenance = SenderInfo {
             origin: Some(7),
             committed: OffsetAndEpoch { epoch: 3, offset: 90 },
-            processes: vec![Uuid([5; 16]); PROCESSES_MAX],
+            incarnation_ids: vec![Uuid([5; 16]); INCARNATION_IDS_MAX],
             address: Some("host:9093".to_owned()),
         };
         let mut fetch = FetchRequest { cluster_id: Some("cluster".into()), ..Default::default() };

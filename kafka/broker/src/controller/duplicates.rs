@@ -54,14 +54,14 @@ impl RejectedRegistrations {
         now_ms: u64,
     ) -> Result<(), Rejection> {
         let (id, image) = (new.broker_id, plan.image());
-        let mut processes = vec![new.incarnation_id];
-        processes.extend(history.iter().flat_map(|it| &it.incarnations));
+        let mut incarnation_ids = vec![new.incarnation_id];
+        incarnation_ids.extend(history.iter().flat_map(|it| &it.incarnations));
         let mut duplicates = image.duplicates();
 
         // Directories with which the broker has registered since a rejection are its own.
         let holder = image.broker(id).map(|it| it.incarnation_id).filter(|it| *it != new.incarnation_id);
         let is_known = |duplicate: &Duplicate| {
-            let mut since_registration = processes.iter().take_while(|it| Some(**it) != holder);
+            let mut since_registration = incarnation_ids.iter().take_while(|it| Some(**it) != holder);
             duplicate.broker_id == id && since_registration.any(|it| *it == duplicate.incarnation_id)
         };
         // If an empty node has taken the id first, the refused one is the broker that partitions wait for.
@@ -71,7 +71,7 @@ impl RejectedRegistrations {
         let is_this_node =
             id == image.settings().node_id && new.incarnation_id != incarnation_id(image.settings().incarnation);
         if is_free && !is_this_node {
-            duplicates.retain(|it| it.broker_id != id || !processes.contains(&it.incarnation_id));
+            duplicates.retain(|it| it.broker_id != id || !incarnation_ids.contains(&it.incarnation_id));
             store(plan, &duplicates);
             return Ok(());
         }
@@ -147,18 +147,19 @@ impl RejectedRegistrations {
     }
 }
 
-/// Whether one of these processes of a log directory, newest first, was refused, and none has registered as the broker since.
-pub(crate) fn is_rejected(image: &MetadataImage, node_id: i32, processes: &[Uuid]) -> bool {
+/// Whether one of the incarnations that have used a log directory, given newest first, was rejected as a duplicate, and
+/// no later one has registered as the broker.
+pub(crate) fn is_rejected(image: &MetadataImage, node_id: i32, incarnation_ids: &[Uuid]) -> bool {
     let holder = image.broker(node_id).map(|it| it.incarnation_id);
-    let since_registration = || processes.iter().take_while(|it| Some(**it) != holder);
+    let since_registration = || incarnation_ids.iter().take_while(|it| Some(**it) != holder);
     let is_known = |it: &Duplicate| it.broker_id == node_id && since_registration().any(|id| *id == it.incarnation_id);
     image.duplicates().iter().any(is_known)
 }
 
-/// Forgets that any of these processes was refused.
-pub(crate) fn readmit(plan: &mut Plan, processes: &[Uuid]) {
+/// Removes these incarnations from the list of rejected duplicates.
+pub(crate) fn readmit(plan: &mut Plan, incarnation_ids: &[Uuid]) {
     let mut duplicates = plan.image().duplicates();
-    duplicates.retain(|it| !processes.contains(&it.incarnation_id));
+    duplicates.retain(|it| !incarnation_ids.contains(&it.incarnation_id));
     store(plan, &duplicates);
 }
 

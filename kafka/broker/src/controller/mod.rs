@@ -60,10 +60,10 @@ pub enum ControllerOutput {
         /// The batch, with its offsets assigned. In a cluster there may be several, with all changes up to `ticket`.
         batch: Vec<u8>,
     },
-    /// This image is now committed. Call [`Controller::applied`] for each shard that the controller was created with.
-    /// The broker only acknowledges it, because its shards get their images from the quorum's commits.
+    /// This image is now committed. The host confirms it with one call of [`Controller::applied`] per shard that it passed
+    /// to the constructor. The broker passes one shard and confirms at once: its shards get their images from the quorum.
     Publish(Arc<MetadataImage>),
-    /// The change is committed and every shard has applied it, or it has failed and was rolled back.
+    /// The change is committed and the host has confirmed its image, or it has failed and was rolled back.
     Done {
         /// The change.
         ticket: ChangeTicket,
@@ -228,7 +228,7 @@ impl Controller {
         };
         match result {
             Ok(()) => {
-                // A change is done only once every shard has applied it, so that its client sees it on any connection.
+                // A change is done once the host has confirmed the image that contains it.
                 for staged in self.in_flight.drain(..=last) {
                     self.published.push_back((staged.image.end_offset(), staged.ticket));
                     self.unclean_elections += staged.unclean_elections;

@@ -52,8 +52,8 @@ pub(crate) fn unfinished_batches(replay: &Replay, recovery: &Recovery, end: Offs
     encode(replay, &Vec::from_iter(recovery.lost.iter().copied()), Some(recovery.record()), end)
 }
 
-/// Whether `image` is the end of a recovered log, whose only voter `me` has not led yet.
-pub(crate) fn is_before_election(image: &MetadataImage, me: i32) -> bool {
+/// Whether a forced recovery made `me` the only voter, and it has not been elected since.
+pub(crate) fn awaits_first_election_after_recovery(image: &MetadataImage, me: i32) -> bool {
     image.recovery().is_some_and(|it| it.last_epoch == image.quorum().epoch)
         && matches!(image.quorum().voters()[..], [(id, _)] if id == me)
 }

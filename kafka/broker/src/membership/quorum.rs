@@ -207,7 +207,7 @@ impl Membership {
         {
             self.next_preferred_election_ms = timer.after(ms);
         }
-        self.record_nodes_ahead_of_recovery(&mut plan);
+        self.record_nodes_with_newer_metadata(&mut plan);
         if should_upgrade_kraft_version(&self.replica.quorum, plan.image()) {
             // The upgrade is rejected until all voters have reported their directory ids.
             let _ = self.replica.quorum.upgrade_kraft_version(now.into());

@@ -34,7 +34,7 @@ pub(super) struct Recovering {
     /// The recovery record at the end of the log, and that end offset. A new leader serves fetches before it has
     /// applied the record, and uses this until then.
     logged: Option<(Recovery, i64)>,
-    /// Whether each node's latest fetch was rejected, since the last call of `record_nodes_ahead_of_recovery`.
+    /// Whether each node's latest fetch was rejected, since the last call of `record_nodes_with_newer_metadata`.
     is_ahead_by_node: BTreeMap<i32, bool>,
     /// The nodes that the last warning asked the operator to start, and when the warning is repeated.
     warned: (Vec<i32>, u64),
@@ -45,7 +45,7 @@ impl Membership {
     pub(crate) fn resume_recovery(&mut self, now: Now) {
         let Some(image) = self.replica.image_with_recovery.take() else { return };
         let (Some(recovery), local_id) = (image.recovery(), image.settings().node_id) else { return };
-        if recovery::is_before_election(&image, local_id) {
+        if recovery::awaits_first_election_after_recovery(&image, local_id) {
             self.recovering.search =
                 Some((Search::new(recovery.clone(), recovery.awaited(&image, local_id), now.mono_ms), image.clone()));
         }
@@ -167,8 +167,9 @@ impl Membership {
         }
     }
 
-    /// Records the rejected nodes in the metadata, so that every broker can report them.
-    pub(super) fn record_nodes_ahead_of_recovery(&mut self, plan: &mut Plan) {
+    /// Records which nodes were rejected because they have newer metadata than a forced recovery kept, so that every
+    /// broker can report them.
+    pub(super) fn record_nodes_with_newer_metadata(&mut self, plan: &mut Plan) {
         let is_ahead_by_node = std::mem::take(&mut self.recovering.is_ahead_by_node);
         let Some(old) = plan.image().recovery() else { return };
         let mut new = old.clone();

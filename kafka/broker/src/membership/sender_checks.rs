@@ -15,7 +15,7 @@
 
 use super::Membership;
 use crate::Chunk;
-use crate::cluster::provenance::{PROCESSES_MAX, SenderInfo};
+use crate::cluster::provenance::{INCARNATION_IDS_MAX, SenderInfo};
 use crate::controller::duplicates::{self, RejectedRegistrations};
 use crate::controller::incumbents::{Fetch, FetchersByNodeId};
 use crate::controller::plan::Plan;
@@ -91,7 +91,7 @@ impl Membership {
         SenderInfo {
             origin: self.replica.origin.id,
             committed: self.committed_end(),
-            processes: self.lifecycle.incarnation_ids().take(PROCESSES_MAX).collect(),
+            incarnation_ids: self.lifecycle.incarnation_ids().take(INCARNATION_IDS_MAX).collect(),
             address: listener.map(|it| it.advertised.to_string()),
         }
     }
@@ -121,7 +121,7 @@ impl Membership {
             return SenderVerdict::Accepted;
         }
 
-        let is_rejected = duplicates::is_rejected(image, id, &sender.processes);
+        let is_rejected = duplicates::is_rejected(image, id, &sender.incarnation_ids);
         if self.conflicts_with_sender(body, &sender) {
             if is_due(&mut self.sender_checks.warn_ms[0], now) {
                 tracing::error!(
@@ -141,8 +141,10 @@ impl Membership {
             self.sender_checks.most_advanced_node = Some(id);
         }
 
-        let is_newcomer =
-            sender.processes.first().is_some_and(|it| self.sender_checks.fetchers_by_node_id.is_newcomer(id, *it));
+        let is_newcomer = sender
+            .incarnation_ids
+            .first()
+            .is_some_and(|it| self.sender_checks.fetchers_by_node_id.is_newcomer(id, *it));
         match body {
             raft::Request::Fetch(fetch) => {
                 self.detect_duplicate_controller(now, fetch, (sender, is_rejected), cluster);
@@ -223,7 +225,7 @@ impl Membership {
         let (quorum, image, id) = (&self.replica.quorum, self.replica.image(), fetch.replica_state.replica_id);
         let position = fetch.topics.first().and_then(|it| it.partitions.first());
         let (Some(&process), Some(position), raft::State::Leader) =
-            (sender.processes.first(), position, quorum.state())
+            (sender.incarnation_ids.first(), position, quorum.state())
         else {
             return;
         };
@@ -231,7 +233,7 @@ impl Membership {
         let address = sender.address.as_deref().map(duplicates::printable);
         let this = Duplicate { broker_id: id, incarnation_id: process, address };
         let detected = if is_rejected {
-            Some((this, sender.processes))
+            Some((this, sender.incarnation_ids))
         } else if id == image.settings().node_id {
             self.lifecycle.incarnation_ids().all(|own| own != process).then_some((this, Vec::new()))
         } else {

@@ -41,7 +41,7 @@ pub struct ControllerListener {
 pub struct ClusterSettings {
     /// `process.roles` has `broker`.
     pub is_broker: bool,
-    /// Where `process.roles` has `controller`.
+    /// The controller listener, if `process.roles` has `controller`.
     pub controller: Option<ControllerListener>,
     /// The first of `controller.listener.names`.
     pub controller_listener_name: String,
@@ -50,36 +50,38 @@ pub struct ClusterSettings {
     pub has_quic_links: bool,
     /// `controller.quorum.voters`, by id.
     pub voters: BTreeMap<i32, Address>,
-    /// The node came to a cluster whose log names the voters. `voters` are only addresses to it: nodes with empty disks would
-    /// otherwise elect each other.
+    /// This node joined a cluster whose voter set is in the metadata log (KIP-853). It uses `voters` only for their
+    /// addresses, and not as a static voter set, because nodes with empty disks could otherwise elect each other.
     pub voters_are_in_log: bool,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Address>,
-    /// The `directory.id` of each folder of `log.dirs`; zero for one that cannot be read.
+    /// The `directory.id` of each directory in `log.dirs`; zero for one that cannot be read.
     pub directory_ids: Vec<Uuid>,
-    /// Which of them has the metadata log.
+    /// The index in `directory_ids` of the directory that has the metadata log.
     pub metadata_directory: usize,
-    /// That one is `metadata.log.dir` and none of `log.dirs`.
+    /// The metadata log is in a separate `metadata.log.dir`, which is not in `log.dirs`.
     pub is_metadata_apart: bool,
 
-    /// A controller makes itself a voter, in place of one with its id and another disk.
+    /// `controller.quorum.auto.join.enable`: a controller adds itself to the voters, replacing a voter with the same
+    /// node id but another directory id.
     pub auto_join: bool,
-    /// No operator has said that the cluster begins, so it does only when all voters are there.
+    /// Bootstrapping the quorum requires the votes of all voters. It is set when the nodes format their own disks,
+    /// because a majority that had lost its disks would otherwise bootstrap a second quorum.
     pub founds_unanimously: bool,
     /// `controller.quorum.*`.
     pub quorum_timeouts: Timeouts,
     pub quorum_fetch_max_bytes: i32,
-    /// `metadata.log.max.record.bytes.between.snapshots`, where it is set.
+    /// `metadata.log.max.record.bytes.between.snapshots`, if it is set.
     pub bytes_between_snapshots: Option<usize>,
     pub heartbeat_interval_ms: u64,
-    /// `broker.session.timeout.ms` for brokers of ours.
+    /// `broker.session.timeout.ms` for Ringlog brokers.
     pub session_timeout_ms: u64,
-    /// The same for Kafka's brokers.
+    /// `broker.session.timeout.ms` for Apache Kafka brokers, whose default is longer.
     pub kafka_session_timeout_ms: u64,
     pub initial_broker_registration_timeout_ms: u64,
     /// `leader.imbalance.check.interval.seconds`, if `auto.leader.rebalance.enable`.
     pub rebalance_interval_ms: Option<u64>,
-    /// Where it is set.
+    /// `num.replica.fetchers`, if it is set.
     pub num_replica_fetchers: Option<u32>,
     pub replica_fetch_backoff_ms: u64,
     pub replica_fetch_max_bytes: i32,
@@ -93,7 +95,7 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
-    /// With nothing set.
+    /// The settings of an empty configuration.
     pub(crate) fn defaults() -> &'static ClusterSettings {
         static DEFAULTS: LazyLock<ClusterSettings> = LazyLock::new(|| ClusterSettings::new(&Values::new()));
         &DEFAULTS

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_clients_that_hold_nothing_back_wait() {
+    fn heartbeats_are_held_only_for_clients_that_do_not_block_on_them() {
         for (software, version, heartbeat_hold) in [
             ("apache-kafka-java", "4.3.1", HeartbeatHold::Both),
             ("apache-kafka-java", "3.8.0", HeartbeatHold::Both),

@@ -362,6 +362,7 @@ fn config(settings: &BrokerSettings, cluster: &ClusterSettings) -> Result<raft::
             .cloned()
             .collect(),
         auto_join: cluster.auto_join && !cluster.is_broker,
+        // Whether the first election requires the votes of all voters.
         founds_unanimously: cluster.founds_unanimously,
         fetch_bytes_max: cluster.quorum_fetch_max_bytes,
         timeouts,

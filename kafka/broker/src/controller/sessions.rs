@@ -177,6 +177,8 @@ impl Sessions {
             let is_overdue = |session: &Session| session.last_heartbeat_ms.is_none_or(|ms| now_ms > ms + RECONNECT_MS);
             self.of(*id).is_some_and(|it| it.expires_ms <= now_ms || (image.is_ringlog(*id) && is_overdue(it)))
         };
+        // Postpone an expired broker until the rest of its silent ISR has expired. The injected bug restores release
+        // 19c43844, which fenced them one by one, and later elected the last of them even if it had lost its disk.
         while !expired.is_empty() && !marks::injected_bug!("controller: elect a last leader that came back empty") {
             let mut isrs = image.partitions().map(|partition| &partition.isr);
             let is_split = |isr: &[i32]| (1..isr.len()).contains(&isr.iter().filter(|id| expired.contains(id)).count());

@@ -12,13 +12,16 @@ use crate::config::{Layers, Source, Values, topic};
 use crate::controller::Controller;
 use crate::controller::disk_report::FIXED_BYTES;
 use crate::io::Timer;
-use crate::limits::{CONTROLLER_WAIT_MS, PROPOSAL_RETRY_MS};
+use crate::limits::CONTROLLER_WAIT_MS;
 use crate::metadata::MetadataImage;
 use crate::metadata::features::ELR_VERSION;
 use crate::settings::ClusterSettings;
 use protocol::internal::tags;
 use raft::VoterSet;
 use std::sync::Arc;
+
+/// The delay before a ControllerRegistration request is sent again, if the registration is not in the metadata yet.
+const CONTROLLER_REGISTRATION_RETRY_MS: u64 = 1_000;
 
 /// The interval between warnings that there is no active controller.
 const WARN_INTERVAL_MS: u64 = 60_000;
@@ -62,7 +65,7 @@ impl Membership {
             if health.is_slow {
                 let ms = self.watchdog.latency_ms(timer.now_ms);
                 hints = format!(
-                    ". This node's disk is slow: a flush takes up to {ms} ms, and an election needs about eight{hints}"
+                    ". This node's disk is slow: a flush takes up to {ms} ms, and an election needs about eight flushes{hints}"
                 );
             }
             if self.replica.quorum.log_end().offset == 0 && self.replica.quorum.kraft_version() > 0 {
@@ -138,7 +141,7 @@ impl Membership {
                     MembershipCall::ControllerRegistration,
                     deadline_ms,
                 );
-                timer.after(PROPOSAL_RETRY_MS)
+                timer.after(CONTROLLER_REGISTRATION_RETRY_MS)
             });
         }
     }

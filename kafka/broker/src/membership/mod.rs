@@ -196,7 +196,7 @@ impl Membership {
             ClusterInput::MetadataFilesLost => self.replica.force_snapshot(),
             ClusterInput::MetadataDiskFull => self.is_log_full = true,
             ClusterInput::Leave => self.lifecycle.begin_controlled_shutdown(now.mono_ms),
-            _ => unreachable!("the input is for another machine"),
+            _ => unreachable!("`Membership` does not handle this input"),
         }
     }
 

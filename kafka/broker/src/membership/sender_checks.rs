@@ -68,8 +68,10 @@ pub(super) struct SenderChecks {
     started_ms: u64,
     /// When a controller last rejected this node with [`COMMITTED_METADATA_CONFLICT`].
     rejected_ms: Option<u64>,
-    /// When the next warning is due about a rejection by this node, and about a rejection of this node.
-    warn_ms: [u64; 2],
+    /// When this node may next log that it has rejected another node.
+    next_rejection_warning_ms: u64,
+    /// When this node may next log that a controller has rejected it.
+    next_rejected_warning_ms: u64,
 }
 
 impl SenderChecks {
@@ -123,7 +125,7 @@ impl Membership {
 
         let is_rejected = duplicates::is_rejected(image, id, &sender.incarnation_ids);
         if self.conflicts_with_sender(body, &sender) {
-            if is_due(&mut self.sender_checks.warn_ms[0], now) {
+            if is_due(&mut self.sender_checks.next_rejection_warning_ms, now) {
                 tracing::error!(
                     "node {id} at {peer} has committed metadata that this node lacks, so they cannot work together: a majority \
                      of the voters was formatted again, or restored from a backup. See \"Controllers without the committed \
@@ -204,12 +206,13 @@ impl Membership {
         self.sender_checks.rejected_ms = Some(now.mono_ms);
         // Postpone the warning that there is no controller, which would be misleading.
         self.warn_ms = now.mono_ms + CONTROLLER_WAIT_MS;
-        if is_due(&mut self.sender_checks.warn_ms[1], now) {
+        if is_due(&mut self.sender_checks.next_rejected_warning_ms, now) {
             tracing::error!(
                 "a controller lacks metadata that this node knows to be committed: a majority of the voters was formatted again, or \
-                 restored from a backup. This node keeps its metadata and records, and waits. To go on with them, stop all nodes, \
+                 restored from a backup. This node keeps its metadata and records, and waits. To keep them, stop all nodes, \
                  move the log directories of those voters away, and run `ringlog cluster recover` on a controller that kept its \
-                 disk. An only voter keeps its directory, and is recovered itself. To give them up, start this node with an empty log directory"
+                 disk. If the quorum has a single voter, keep its log directory and run that command on it. To discard this \
+                 node's metadata and records instead, start this node with an empty log directory"
             );
         }
     }

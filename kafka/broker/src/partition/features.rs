@@ -106,7 +106,7 @@ impl<S: Storage> Partitions<S> {
         self.with_regions(|regions| regions.handle(key, change));
     }
 
-    /// Runs one of the core's commands.
+    /// Runs `call` on the replicas, and then the follow-up work that it has queued for tiering, repair and regions.
     #[inline]
     pub(super) fn with_replicas<R>(&mut self, call: impl FnOnce(&mut Replicas<'_, S>) -> R) -> R {
         let result = call(&mut replicas!(self));

@@ -88,7 +88,7 @@ impl TxnCoordinator {
         let txn = entry.and_then(|entry| entry.newest_state());
         if txn.is_some_and(|txn| txn.state.is_prepared()) {
             marks::reached!("coordinator: a request waited for the end of a transaction");
-            return self.delay_request(id, pending);
+            return self.hold_request(id, pending);
         }
 
         // `decide` changes no state, except that it may allocate a producer id.
@@ -134,11 +134,11 @@ impl TxnCoordinator {
             Decision::AbortFirst(next) => {
                 assert_eq!(next.state, State::PrepareAbort, "the request waits for an abort to complete");
                 self.write_state(id, Some(next));
-                return self.delay_request(id, pending);
+                return self.hold_request(id, pending);
             }
             Decision::NeedsProducerId => {
                 self.request_producer_ids();
-                return self.delay_request(id, pending);
+                return self.hold_request(id, pending);
             }
         };
 
@@ -157,7 +157,7 @@ impl TxnCoordinator {
     }
 
     /// Makes a request wait, or fails it if too many wait for this id.
-    fn delay_request(&mut self, id: &TxnId, pending: PendingTxnRequest) {
+    fn hold_request(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         let held = self.held.entry(id.clone()).or_default();
         if held.len() >= HELD_MAX {
             return self

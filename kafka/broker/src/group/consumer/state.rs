@@ -129,7 +129,7 @@ impl ConsumerGroup {
         for partition in member.assigned_or_revoking() {
             let since = since.get(&partition).copied().unwrap_or(member.epoch);
             let other = self.owners.insert(partition, Owner { member: id.clone(), since });
-            // The simulator's injected bugs can break this invariant on purpose.
+            // `--cfg planted` is the simulator's build with injected bugs, which can break this invariant on purpose.
             let has_injected_bugs = cfg!(planted);
             assert!(
                 other.is_none() || has_injected_bugs,

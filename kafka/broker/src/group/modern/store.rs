@@ -1,6 +1,6 @@
 //! Stores the records of one update (`Step`) of a consumer, share or streams group, and defers its response. The
 //! response waits until those records and all earlier ones of the group are durable, so a client never sees state that
-//! a restart could lose.
+//! a restart could lose. The exception is a single record that exceeds the maximum batch size, which is never stored.
 //!
 //! A failed append is not rolled back in memory: the members saw nothing of it, and retry. Instead, the group's next
 //! update writes a snapshot, which here means all records of the group.
@@ -78,7 +78,8 @@ impl PersistenceState {
             Err(error) => {
                 tracing::warn!(%group, ?error, "a change of a group was not stored");
                 self.needs_snapshot = true;
-                // An oversized record would fail every snapshot too, and so one member would stop the whole group.
+                // MESSAGE_TOO_LARGE does not fail the appends behind it. The oversized record recurs in every snapshot,
+                // so every member's responses would fail for as long as the record's member stays.
                 if error != ErrorCode::MessageTooLarge {
                     self.failed_through = self.last_append.map(|last| (error, last));
                 }

@@ -6,7 +6,7 @@
 
 mod holdback;
 mod observer;
-mod revocation;
+mod rollback_marker;
 
 use super::PartitionKey;
 use super::replica::Partition;

@@ -1,5 +1,6 @@
-//! [Revocations](protocol::region::revocation): the abort markers with which a region failover undoes the transactions
-//! that were only partly replicated, even if they are committed in this partition.
+//! Rollback markers: the abort markers with which a region failover undoes the transactions that were only partly
+//! replicated, even if they are committed in this partition. [`protocol::region::revocation`] builds one, and
+//! [`protocol::region::revoked_from`] returns the first offset that it rolls back.
 
 use super::Regions;
 use crate::io::Offset;
@@ -21,7 +22,7 @@ impl<C> Partition<C> {
         end.flatten().map_or(Offset::MIN, |(_, end)| Offset(end))
     }
 
-    /// Adjusts a revocation for an append at the log end offset. The marker encodes the first revoked offset as a
+    /// Adjusts a rollback marker for an append at the log end offset. It encodes the first rolled-back offset as a
     /// distance from its own offset, and the controller has computed that distance from the end of the primary's
     /// records.
     pub(in crate::partition) fn rollback_marker_at_log_end(
@@ -33,7 +34,7 @@ impl<C> Partition<C> {
         first.map(|first| revocation(first, self.offsets.log_end().0)).ok_or(ErrorCode::TransactionCoordinatorFenced)
     }
 
-    /// Whether `batch` revokes records that this replica has treated as committed, and may have compacted as such.
+    /// Whether `batch` rolls back records that this replica has treated as committed, and may have compacted as such.
     pub(in crate::partition) fn is_failover_abort_of_committed(
         &self,
         store: &impl Storage,

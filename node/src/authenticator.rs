@@ -5,6 +5,7 @@ use crate::config::Config;
 use crate::config::console::Port;
 use crate::credential_reload::CredentialReloader;
 use client::time::now_ms;
+use http_server::Rejection;
 use security::ListenerSecurity;
 use security::listener::Certificates;
 use security::sasl::jwt::{Claims, Invalid, Validator};
@@ -75,12 +76,44 @@ impl console::Authenticator for Listeners {
     }
 
     fn verify_token(&self, token: &str) -> Result<Claims, String> {
-        let results = self.validators.iter().map(|validator| validator.validate(token, now_ms()));
-        match results.reduce(Result::or) {
-            Some(Ok(claims)) => Ok(claims),
-            Some(Err(Invalid::Token(why))) => Err(why.to_owned()),
-            Some(Err(Invalid::NoKeys)) => Err("the provider's JWKS has not been loaded yet".to_owned()),
-            None => Err("no listener uses OAUTHBEARER".to_owned()),
+        self.identify_token(token).map_err(|rejection| rejection.to_string())
+    }
+
+    fn identify_token(&self, token: &str) -> Result<Claims, Rejection> {
+        verdict(self.validators.iter().map(|validator| validator.validate(token, now_ms())))
+    }
+}
+
+/// A token is valid if any listener accepts it, and invalid only if every listener could check it.
+fn verdict(results: impl IntoIterator<Item = Result<Claims, Invalid>>) -> Result<Claims, Rejection> {
+    let (mut reason, mut lacks_keys) = ("no listener uses OAUTHBEARER", false);
+    for result in results {
+        match result {
+            Ok(claims) => return Ok(claims),
+            Err(Invalid::Token(why)) => reason = why,
+            Err(Invalid::NoKeys) => lacks_keys = true,
         }
+    }
+    if lacks_keys {
+        return Err(Rejection::NotLoaded(
+            "the token's signing key has not been fetched from the provider yet".to_owned(),
+        ));
+    }
+    Err(Rejection::Invalid(reason.to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_invalid_only_if_every_listener_could_check_it() {
+        let claims = Claims { subject: "alice".to_owned(), expires_ms: 1 };
+        let (wrong, no_keys) = (|| Err(Invalid::Token("wrong")), || Err(Invalid::NoKeys));
+
+        assert_eq!(verdict([wrong(), wrong()]), Err(Rejection::Invalid("wrong".to_owned())));
+        assert!(matches!(verdict([no_keys(), wrong()]), Err(Rejection::NotLoaded(_))));
+        assert!(matches!(verdict([wrong(), no_keys()]), Err(Rejection::NotLoaded(_))));
+        assert_eq!(verdict([no_keys(), Ok(claims.clone())]), Ok(claims));
     }
 }

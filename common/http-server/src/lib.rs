@@ -5,6 +5,7 @@
 
 mod connection;
 mod listener;
+mod rejection;
 mod request;
 mod response;
 
@@ -14,6 +15,7 @@ mod tests;
 pub use hyper::Method;
 pub use hyper::body::Bytes;
 pub use listener::{Listener, Server, affordable_connections};
+pub use rejection::Rejection;
 pub use request::{Request, decoded};
 pub use response::{CHUNK_BYTES, Headers, JSON, Response, TEXT};
 

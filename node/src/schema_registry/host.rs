@@ -3,6 +3,7 @@
 use super::Logins;
 use broker::internal::{SchemaFeed, SchemaTable, SchemaWriteBlock};
 use broker::metadata::MetadataImage;
+use http_server::Rejection;
 use protocol::batch::SchemaRef;
 use registry::{Caller, Credentials, Host, Permission, ReadOnly, Table};
 use schemas::wire::SchemaId;
@@ -42,7 +43,18 @@ impl Host for NodeHost {
     }
 
     fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String> {
-        let user = self.logins.authenticate(credentials, self.image().as_deref())?;
+        self.identify(credentials, peer).map_err(|rejection| rejection.to_string())
+    }
+
+    fn identify(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, Rejection> {
+        // There is an image once the shards serve, so this port decides no earlier than the broker's listeners do.
+        let image = self.image();
+        if image.is_none() && self.logins.is_secured() {
+            return Err(Rejection::NotLoaded(
+                "the broker is starting, and has not loaded its users and ACLs".to_owned(),
+            ));
+        }
+        let user = self.logins.authenticate(credentials, image.as_deref())?;
         Ok(super::logins::caller(user.as_deref(), peer))
     }
 

@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use broker::metadata::MetadataImage;
 use console::Authenticator;
+use http_server::Rejection;
 use registry::{Caller, Credentials};
 use security::listener::Certificates;
 use security::sasl::scram::{Credential, Hash, ITERATIONS, Salted};
@@ -46,27 +47,36 @@ impl Logins {
         }
     }
 
+    /// Whether a request's outcome depends on users or ACLs.
+    pub(super) fn is_secured(&self) -> bool {
+        self.is_required || self.has_authorizer
+    }
+
     /// Returns the user's name, or `None` for an anonymous client. Without credentials it neither sleeps nor verifies
     /// anything.
     pub(super) fn authenticate(
         &self,
         credentials: Credentials<'_>,
         image: Option<&MetadataImage>,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, Rejection> {
         let others = self.tokens_and_certificates.as_ref();
         let authorization = credentials.authorization.filter(|_| self.is_required);
         if let Some((scheme, value)) = authorization.and_then(|it| it.trim().split_once(' ')) {
             if scheme.eq_ignore_ascii_case("basic") {
-                return self.basic(value.trim(), image).map(Some).inspect_err(|_| std::thread::sleep(FAILURE_DELAY));
+                let user = self.basic(value.trim(), image).inspect_err(|_| std::thread::sleep(FAILURE_DELAY));
+                return user.map(Some).map_err(Rejection::Invalid);
             } else if scheme.eq_ignore_ascii_case("bearer") {
-                let others = others.ok_or("a bearer token needs a listener with OAUTHBEARER, and HTTPS or loopback")?;
-                return others.verify_token(value.trim()).map(|claims| Some(claims.subject));
+                let why = "a bearer token needs a listener with OAUTHBEARER, and HTTPS or loopback";
+                let others = others.ok_or_else(|| Rejection::Invalid(why.to_owned()))?;
+                return others.identify_token(value.trim()).map(|claims| Some(claims.subject));
             }
         }
 
         match others.filter(|it| it.accepts_certificates() && !credentials.certificates.is_empty()) {
-            Some(others) => others.verify_certificate(credentials.certificates).map(Some),
-            None if self.is_required => Err("send the credentials of a user of the brokers".to_owned()),
+            Some(others) => others.verify_certificate(credentials.certificates).map(Some).map_err(Rejection::Invalid),
+            None if self.is_required => {
+                Err(Rejection::Invalid("send the credentials of a user of the brokers".to_owned()))
+            }
             None => Ok(None),
         }
     }

@@ -36,13 +36,14 @@ impl Http {
 }
 
 impl Transport for Http {
-    /// Every request of the API is safe to repeat, so one that gets no response goes to the next server.
+    /// Every request of the API is safe to repeat, so one that gets no response, or 503, goes to the next server.
     fn send(&self, method: &str, path_and_query: &str, body: Option<&str>) -> Result<(u16, String), String> {
         let first = self.current.load(Ordering::Relaxed);
-        let mut failures = Vec::new();
+        let (mut failures, mut unavailable) = (Vec::new(), None);
         for index in (first..self.servers.len()).chain(0..first) {
             let server = &self.servers[index];
             match server.send(method, path_and_query, body) {
+                Ok(response @ (503, _)) => unavailable = Some(response),
                 Ok(response) => {
                     self.current.store(index, Ordering::Relaxed);
                     return Ok(response);
@@ -50,7 +51,7 @@ impl Transport for Http {
                 Err(error) => failures.push(format!("{} ({error})", server.url)),
             }
         }
-        Err(format!("no response from the schema registry at {}", failures.join(" or ")))
+        unavailable.ok_or_else(|| format!("no response from the schema registry at {}", failures.join(" or ")))
     }
 }
 
@@ -126,6 +127,28 @@ mod tests {
         let head = server.join().unwrap();
         assert_eq!(head[0], "GET /subjects HTTP/1.1");
         assert!(head.contains(&format!("authorization: Basic {}", BASE64_STANDARD.encode("ann:p@ss"))), "{head:?}");
+    }
+
+    #[test]
+    fn a_server_that_is_starting_is_skipped() {
+        let responding = |status: u16| {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let address = listener.local_addr().unwrap();
+            std::thread::spawn(move || {
+                let mut socket = listener.accept().unwrap().0;
+                BufReader::new(&socket)
+                    .lines()
+                    .map_while(Result::ok)
+                    .take_while(|line| !line.is_empty())
+                    .for_each(drop);
+                socket.write_all(format!("HTTP/1.1 {status} X\r\nContent-Length: 2\r\n\r\n{{}}").as_bytes()).unwrap();
+            });
+            address
+        };
+        for (second, expected) in [(responding(200), 200), (failing_server(), 503)] {
+            let http = Http::new(&format!("{},{second}", responding(503)), &BTreeMap::new()).unwrap();
+            assert_eq!(http.send("GET", "/subjects", None), Ok((expected, "{}".to_owned())));
+        }
     }
 
     #[test]

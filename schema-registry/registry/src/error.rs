@@ -31,6 +31,7 @@ pub(crate) enum Code {
     ContextNotEmpty = 42211,
     Store = 50001,
     Timeout = 50002,
+    NotLoaded = 50301,
 }
 
 /// A request's failure.

@@ -1,6 +1,7 @@
 //! What the registry needs from its node. Every method may be called from any thread, but never from a shard.
 
 use crate::Table;
+use http_server::Rejection;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -15,6 +16,11 @@ pub trait Host: Send + Sync + 'static {
     /// Authenticates a request of the HTTP port. It runs for every request, so slow checks need a cache. It may block only if
     /// there are credentials. The error is the message of the 401 response.
     fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String>;
+
+    /// As [`Host::authenticate`], for a host that loads its users, keys or ACLs after the port has opened. The port calls this one.
+    fn identify(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, Rejection> {
+        self.authenticate(credentials, peer).map_err(Rejection::Invalid)
+    }
 
     /// Whether the ACLs allow this. It runs for each subject of a list, and must not block.
     fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool;

@@ -7,7 +7,7 @@ use crate::error::{Code, Result};
 use crate::limits::{BODY_BYTES_MAX, INLINE_BODY_BYTES_MAX};
 use crate::request::Request;
 use crate::{ANONYMOUS, Caller, Credentials, Registry, lock};
-use http_server::{CHUNK_BYTES, Handler, Limits, Listener, Method, Response, Server};
+use http_server::{CHUNK_BYTES, Handler, Limits, Listener, Method, Rejection, Response, Server};
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
@@ -65,13 +65,16 @@ impl Registry {
             return Err(Code::Forbidden.with("The registry does not accept changes from web pages."));
         }
         let credentials = Credentials { authorization: http.header("authorization"), certificates: &http.certificates };
-        let caller = self.store.host.authenticate(credentials, http.peer);
+        let caller = self.store.host.identify(credentials, http.peer);
         match credentials.authorization {
             Some(header) if caller.is_ok() => self.verified.insert(header),
             Some(header) => self.verified.remove(header),
             None => {}
         }
-        let caller = caller.map_err(|it| Code::Unauthenticated.with(it))?;
+        let caller = caller.map_err(|rejection| match rejection {
+            Rejection::Invalid(why) => Code::Unauthenticated.with(why),
+            Rejection::NotLoaded(why) => Code::NotLoaded.with(format!("Try again, or use another node: {why}.")),
+        })?;
 
         // A page can also point its own domain at the loopback address, and then read the responses.
         if caller.principal == ANONYMOUS && http.local.ip().is_loopback() && http.is_for_public_name() {
@@ -87,10 +90,10 @@ impl Registry {
     fn response(&self, result: Result<String>) -> Response {
         let (status, body) = self.finish(result);
         let response = Response::new(status, CONTENT_TYPE, body);
-        if status == 401 {
-            response.with_header("www-authenticate", "Basic realm=\"schema registry\"")
-        } else {
-            response
+        match status {
+            401 => response.with_header("www-authenticate", "Basic realm=\"schema registry\""),
+            503 => response.with_header("retry-after", "1"),
+            _ => response,
         }
     }
 }

@@ -33,6 +33,7 @@ use client::Settings as ClientSettings;
 use client::time::now_ms;
 use exposition::Exposition;
 use history::History;
+use http_server::Rejection;
 use security::sasl::Mechanism;
 use security::sasl::jwt::Claims;
 use std::net::IpAddr;
@@ -106,6 +107,10 @@ pub trait Authenticator {
     fn verify_certificate(&self, chain: &[Vec<u8>]) -> Result<String, String>;
     /// The claims of a token, or why it is refused.
     fn verify_token(&self, token: &str) -> Result<Claims, String>;
+    /// The same, for a verifier that may not have the provider's keys yet. The console calls this one.
+    fn identify_token(&self, token: &str) -> Result<Claims, Rejection> {
+        self.verify_token(token).map_err(Rejection::Invalid)
+    }
 }
 
 /// The result of the liveness and readiness probes.

@@ -78,6 +78,21 @@ impl<'a> Access<'a> {
         self.rights.copied().unwrap_or(Rights::of(self.key))
     }
 
+    /// Whether the response would report as absent an ACL or a credential that is only not loaded yet. That can happen on
+    /// a controller listener, which opens first. It serves super users meanwhile, since they form the quorum.
+    pub(crate) fn awaits_metadata(&self) -> bool {
+        if !self.client.is_at_controller || self.image.cluster_id().is_some() {
+            return false;
+        }
+        match self.key {
+            ApiKey::DescribeAcls | ApiKey::DescribeUserScramCredentials | ApiKey::DescribeDelegationToken => true,
+            ApiKey::DescribeCluster | ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => {
+                !self.unaudited().may_on_cluster(Operation::Alter)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether the ACLs allow this operation, regardless of what the API needs.
     pub(crate) fn may(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         let Some(authorizer) = self.authorizer().filter(|_| self.client.principal() != loopback::NODE_PRINCIPAL) else {

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Bad credentials get SASL_AUTHENTICATION_FAILED, which clients do not retry. If the broker is at fault, it closes the
-//! connection without a response, so that the client retries.
+//! connection without a response, so that the client retries. A broker listener opens only after the metadata is loaded,
+//! but a controller listener has to open before, and an OAuth provider's keys can be missing at any time.
 
 use super::connections::{Context, connection_context};
 use super::host::{Control, Effect};
@@ -132,7 +133,10 @@ impl Connections {
         match step {
             Step::Unready => {
                 let why = match offer.mechanism() {
-                    Mechanism::Bearer => "the OAUTHBEARER provider's JWKS has not been loaded yet",
+                    Mechanism::Bearer => {
+                        "the OAUTHBEARER provider's JWKS has not been loaded yet, or is older than the token's key"
+                    }
+                    _ if cx.image.cluster_id().is_none() => "this node has not loaded its SCRAM users yet",
                     _ => "its credential was loaded or replaced during authentication, so it has to try again",
                 };
                 self.reject(cx, conn, 0, why.to_owned(), None);

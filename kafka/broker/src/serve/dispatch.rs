@@ -95,6 +95,9 @@ impl<S: Storage> Broker<S> {
         // A Fetch of the metadata log needs CLUSTER_ACTION, unlike a consumer's.
         let access = self.access(request);
         let access = if matches!(api, Api::Quorum) && key == ApiKey::Fetch { access.as_inter_broker() } else { access };
+        if access.awaits_metadata() {
+            return Err(Disconnect::cannot_respond("this node has not loaded its users and ACLs yet".to_owned()));
+        }
         if is_served_here && let Err(code) = access.cluster() {
             self.deny(request, code);
             return Ok(());

@@ -71,6 +71,10 @@ impl Users for KnownUsers<'_> {
         }
     }
 
+    fn is_loaded(&self) -> bool {
+        self.image.cluster_id().is_some()
+    }
+
     fn nonce(&mut self) -> String {
         self.state.nonce.1 += 1;
         let settings = self.image.settings();

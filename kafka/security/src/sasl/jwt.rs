@@ -13,8 +13,9 @@ use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError, RwLock};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
@@ -24,6 +25,8 @@ const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 /// Tokens with keys that nobody knows make no more fetches than one in this time, however many different ones there are.
 const MISS_PAUSE: Duration = Duration::from_secs(10);
+/// The most unknown key ids that are remembered. A forgotten one is only checked again.
+const MISSES_MAX: usize = 1024;
 /// A file is read so often.
 const FILE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -41,7 +44,7 @@ pub struct Claims {
 pub enum Invalid {
     /// For the log; the client hears less.
     Token(&'static str),
-    /// No key has been fetched yet: the fault is not the client's.
+    /// The keys have not been fetched yet, or not since a token first named this key. The client may not be at fault.
     NoKeys,
 }
 
@@ -53,12 +56,23 @@ pub struct Validator {
     keys: RwLock<Vec<Value>>,
     /// A token has named a key that is not among them.
     has_missed: AtomicBool,
+    /// The unknown keys, by [`key_digest`]. A provider signs with a new key before this node's next regular fetch.
+    misses: Mutex<BTreeMap<Vec<u8>, Miss>>,
     schedule: Mutex<Schedule>,
     audiences: Vec<String>,
     accepts_any_audience: bool,
     issuer: Option<String>,
     skew_ms: i64,
     subject_claim: String,
+}
+
+/// What is known about a key that is not among the fetched ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Miss {
+    /// The provider may have added it since the last fetch.
+    Unchecked,
+    /// The provider has withdrawn it, or did not have it after a token had named it.
+    Absent,
 }
 
 /// When keys are fetched.
@@ -109,6 +123,7 @@ impl Validator {
             endpoint,
             keys: RwLock::default(),
             has_missed: AtomicBool::new(false),
+            misses: Mutex::default(),
             schedule: Mutex::new(Schedule { every, backoff, last: None, failures: 0 }),
             audiences: keys.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
             accepts_any_audience: keys.get(AUDIENCE).is_none() && keys.is_on(ANY_AUDIENCE),
@@ -126,7 +141,12 @@ impl Validator {
             return Ok(());
         }
         self.has_missed.store(false, Ordering::Relaxed);
+        // A response proves nothing about a key that was first named after its request.
+        let named: Vec<Vec<u8>> = self.misses().keys().cloned().collect();
         let fetched = self.endpoint.get().and_then(|bytes| self.take_keys(&bytes));
+        if fetched.is_ok() {
+            self.mark_absent(named);
+        }
         schedule.failures = if fetched.is_ok() { 0 } else { schedule.failures + 1 };
         let (least, most) = schedule.backoff;
         let pause = if fetched.is_ok() {
@@ -148,7 +168,10 @@ impl Validator {
         };
         let keys: Vec<Value> = all.filter(verifies).cloned().collect();
         keys.first().ok_or("it has no signing key; expected {\"keys\": […]}")?;
-        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        let withdrawn = |old: &&Value| keys.iter().all(|key| key["kid"] != old["kid"]);
+        let mut current = self.keys.write().unwrap_or_else(PoisonError::into_inner);
+        self.mark_absent(current.iter().filter(withdrawn).map(key_digest).collect());
+        *current = keys;
         Ok(())
     }
 
@@ -163,8 +186,10 @@ impl Validator {
         keys.first().ok_or(Invalid::NoKeys)?;
         let mut named = keys.iter().filter(|key| header["kid"].is_null() || key["kid"] == header["kid"]).peekable();
         if named.peek().is_none() {
-            self.has_missed.store(true, Ordering::Relaxed);
-            return Err(Invalid::Token("its signing key is not in the provider's JWKS"));
+            return Err(match self.record_miss(&header) {
+                Miss::Unchecked => Invalid::NoKeys,
+                Miss::Absent => Invalid::Token("its signing key is not in the provider's JWKS"),
+            });
         }
         let check = |holds: bool, why| if holds { Ok(()) } else { Err(Invalid::Token(why)) };
         let algorithm = header["alg"].as_str().unwrap_or_default();
@@ -199,6 +224,30 @@ impl Validator {
         let subject = subject.filter(|name| !name.is_empty());
         Ok(Claims { subject: subject.ok_or(Invalid::Token("it names no subject"))?.to_owned(), expires_ms })
     }
+
+    /// Requests an early fetch for the key that a token's header names.
+    fn record_miss(&self, header: &Value) -> Miss {
+        let (digest, mut misses) = (key_digest(header), self.misses());
+        if misses.len() >= MISSES_MAX && !misses.contains_key(&digest) {
+            misses.clear();
+        }
+        self.has_missed.store(true, Ordering::Relaxed);
+        *misses.entry(digest).or_insert(Miss::Unchecked)
+    }
+
+    /// A key that has been fetched meanwhile may be among them, because the fetched keys are searched first.
+    fn mark_absent(&self, digests: Vec<Vec<u8>>) {
+        self.misses().extend(digests.into_iter().map(|digest| (digest, Miss::Absent)));
+    }
+
+    fn misses(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Miss>> {
+        self.misses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The `kid` of a key or of a token's header, in a fixed size.
+fn key_digest(key: &Value) -> Vec<u8> {
+    crate::derive(b"kid", key["kid"].to_string().as_bytes())
 }
 
 /// When a token says that it ends, in milliseconds since the epoch. For its owner, who need not check it.
@@ -279,7 +328,6 @@ mod tests {
     use super::*;
     use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
     use serde_json::json;
-    use std::collections::BTreeMap;
 
     #[test]
     fn unverified_claims_need_an_opt_out() {
@@ -329,7 +377,6 @@ mod tests {
             (token(header, json!({ "exp": null })), "no exp"),
             (token(json!({ "alg": "none" }), json!({})), "signature"),
             (token(json!({ "alg": "HS256", "kid": "one" }), json!({})), "signature"),
-            (token(json!({ "alg": "EdDSA", "kid": "two" }), json!({})), "its signing key"),
             (good[..=good.rfind('.').unwrap()].to_owned(), "signature"),
             (good.replacen('.', ".e30.", 1), "not a JSON Web Token"),
         ] {
@@ -338,6 +385,35 @@ mod tests {
                 "{said}"
             );
         }
+    }
+
+    #[test]
+    fn an_unknown_key_is_wrong_only_after_a_later_fetch() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("jwks");
+        let validator = validator_with(&[(URL, format!("file:{}", path.display()).as_str())]);
+        let fetch = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            validator.schedule.lock().unwrap().last = None;
+            validator.refresh().is_ok()
+        };
+        let verdict = |kid: &str| {
+            let header = URL_SAFE_NO_PAD.encode(json!({ "alg": "EdDSA", "kid": kid }).to_string());
+            validator.validate(&format!("{header}.e30.AA"), 0).unwrap_err()
+        };
+        let absent = Invalid::Token("its signing key is not in the provider's JWKS");
+
+        assert!(fetch(r#"{"keys": [{"kid": "old"}]}"#));
+        assert_eq!([verdict("new"), verdict("forged")], [Invalid::NoKeys, Invalid::NoKeys]);
+        assert!(!fetch("an outage"));
+        assert_eq!(verdict("forged"), Invalid::NoKeys);
+
+        assert!(fetch(r#"{"keys": [{"kid": "new"}]}"#));
+        assert_eq!(verdict("new"), Invalid::Token("its signature is wrong"));
+        assert_eq!([verdict("forged"), verdict("old")], [absent.clone(), absent]);
+
+        (0..2 * MISSES_MAX).for_each(|number| assert_eq!(verdict(&number.to_string()), Invalid::NoKeys));
+        assert!(validator.misses().len() <= MISSES_MAX);
     }
 
     /// The subject of a token for `subject`, by a provider whose P-256 key is published after a `change`.

@@ -52,6 +52,10 @@ pub trait Users {
     fn find(&mut self, name: &str, hash: Hash, is_token: bool) -> (Credential, Option<Proven>);
     /// Letters that nobody can foresee.
     fn nonce(&mut self) -> String;
+    /// Whether the users and tokens are loaded. Until then, a name without a credential may still be right.
+    fn is_loaded(&self) -> bool {
+        true
+    }
 }
 
 /// Why a login fails.
@@ -181,6 +185,7 @@ impl Exchange {
                     (None, Some(_)) if Challenge::parse(challenge).is_some_and(|it| it.salt != credential.salt) => {
                         Step::Unready
                     }
+                    (_, None) if !users.is_loaded() => Step::Unready,
                     (None, Some(_)) => wrong_guess(None, format!("the password of {name} is wrong"), name),
                     (_, None) => wrong_guess(None, format!("{name} has no credential of this mechanism"), name),
                 }
@@ -261,6 +266,37 @@ mod tests {
 
         fn nonce(&mut self) -> String {
             "nonce".to_owned()
+        }
+    }
+
+    /// Has no user, and says whether that is final.
+    struct Nobody(bool);
+
+    impl Users for Nobody {
+        fn find(&mut self, _: &str, hash: Hash, _: bool) -> (Credential, Option<Proven>) {
+            (Salted::new(hash, b"none", b"salt".to_vec(), 4096).credential(), None)
+        }
+
+        fn nonce(&mut self) -> String {
+            "nonce".to_owned()
+        }
+
+        fn is_loaded(&self) -> bool {
+            self.0
+        }
+    }
+
+    #[test]
+    fn a_user_or_a_token_is_unknown_only_once_all_are_loaded() {
+        let offer = Offer { check: Check::Scram(Hash::Sha256), reauth_ms: None };
+        for is_token in [false, true] {
+            let first = First::new("alice", is_token);
+            let hello = first.header.clone() + &first.bare;
+            let step = Exchange::default().step(&offer, hello.as_bytes(), 0, &mut Nobody(false));
+            let Step::Challenge(_, exchange) = step else { panic!("no challenge") };
+
+            assert!(matches!(exchange.clone().step(&offer, b"proof", 0, &mut Nobody(false)), Step::Unready));
+            assert!(matches!(exchange.step(&offer, b"proof", 0, &mut Nobody(true)), Step::Refused(_)));
         }
     }
 

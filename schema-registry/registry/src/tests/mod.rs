@@ -194,6 +194,14 @@ impl Host for Cluster {
         Ok(Caller { principal: credentials.authorization.unwrap_or(ANONYMOUS).to_owned(), peer })
     }
 
+    /// The keys for the header `early` are not loaded.
+    fn identify(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, http_server::Rejection> {
+        if credentials.authorization == Some("early") {
+            return Err(http_server::Rejection::NotLoaded("no keys".to_owned()));
+        }
+        self.authenticate(credentials, peer).map_err(http_server::Rejection::Invalid)
+    }
+
     /// `admin` may do anything. Any other user may describe and write the topic of the same name.
     fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool {
         let user = caller.principal.as_str();

@@ -25,6 +25,7 @@ fn web_pages_and_strangers_are_refused_on_both_paths() {
         ("GET /schemas/ids/2", "Host: localhost", 403),
         ("GET /schemas/ids/1", "Host: page.example:8081", 403),
         ("GET /schemas/ids/1", "Host: localhost\r\nAuthorization: wrong", 401),
+        ("GET /schemas/ids/1", "Host: localhost\r\nAuthorization: early", 503),
         ("GET /subjects", "Host: page.example.", 403),
         ("GET /schemas/ids/2", "Host: page.example\r\nAuthorization: admin", 200),
         ("DELETE /subjects/secret", "Host: localhost\r\nAuthorization: admin\r\nOrigin: null", 403),

@@ -15,6 +15,7 @@ use client::exit::Exit;
 use client::failure::Failure;
 use client::time::now_ms;
 use client::{Client, Settings};
+use http_server::Rejection;
 use security::sasl::client::Credentials;
 use serde_json::{Value, json};
 use std::io::Write;
@@ -113,8 +114,9 @@ impl<'a> Logins<'a> {
         Ok(Session { user, credential: Credential::Certificate, expires_at: Instant::now() + SESSION_LIFETIME })
     }
 
-    fn by_token(&self, token: &str) -> Result<Session, String> {
-        let claims = self.authenticator.ok_or("no listener uses OAUTHBEARER")?.verify_token(token)?;
+    fn by_token(&self, token: &str) -> Result<Session, Rejection> {
+        let unsupported = || Rejection::Invalid("no listener uses OAUTHBEARER".to_owned());
+        let claims = self.authenticator.ok_or_else(unsupported)?.identify_token(token)?;
         let left = Duration::from_millis(claims.expires_ms.saturating_sub(now_ms()).max(0).unsigned_abs());
         Ok(Session {
             user: claims.subject,
@@ -156,10 +158,11 @@ impl Sessions {
             Credential::Password(settings) => {
                 return Some(Caller { user: Some(user), may_change: true, is_proxied: false, settings: *settings });
             }
-            Credential::Certificate => logins.by_certificate(request),
-            Credential::Token(token) => logins.by_token(&token),
+            Credential::Certificate => logins.by_certificate(request).ok(),
+            // Its key was loaded at the login, so any rejection is final.
+            Credential::Token(token) => logins.by_token(&token).ok(),
         };
-        current.ok().filter(|it| it.user == user)?;
+        current.filter(|it| it.user == user)?;
         let settings = logins.on_behalf_of(&user, request.peer);
         Some(Caller { user: Some(user), may_change: true, is_proxied: true, settings })
     }
@@ -189,8 +192,10 @@ impl Sessions {
                 |why: String| refuse(&format!("a certificate: {why}"), format!("the certificate is refused: {why}"));
             logins.by_certificate(request).map_err(refused)?
         } else if !token.is_empty() && methods.contains(&"token") {
-            let refused = |why: String| refuse(&format!("a token: {why}"), "invalid or expired token".to_owned());
-            logins.by_token(token.trim()).map_err(refused)?
+            logins.by_token(token.trim()).map_err(|rejection| match rejection {
+                Rejection::Invalid(why) => refuse(&format!("a token: {why}"), "invalid or expired token".to_owned()),
+                Rejection::NotLoaded(why) => Failure::new(Exit::Unreachable, format!("{why}; try again")),
+            })?
         } else {
             logins
                 .by_password(user, password)?

@@ -137,10 +137,13 @@ def test_the_performance_tools_with_tls_and_sasl(secured):
 def log_in(secured, mechanism, *messages):
     """The socket, and code and message of each answer."""
     sock, answers = socket.create_connection(("127.0.0.1", secured.ports["CLEAR"]), 30), []
-    send(sock, 17, 1, raw.string(mechanism))
-    for message in messages:
-        answer = send(sock, 36, 1, struct.pack(">i", len(message)) + message.encode())
-        answers.append((answer.take("h"), answer.string() or answer.data[answer.at + 4:-8].decode()))
+    with contextlib.ExitStack() as on_failure:
+        on_failure.enter_context(sock)
+        send(sock, 17, 1, raw.string(mechanism))
+        for message in messages:
+            answer = send(sock, 36, 1, struct.pack(">i", len(message)) + message.encode())
+            answers.append((answer.take("h"), answer.string() or answer.data[answer.at + 4:-8].decode()))
+        on_failure.pop_all()
     return sock, answers
 
 
@@ -162,13 +165,21 @@ def test_tokens_that_are_not_the_providers_and_keys_that_rotate(secured):
                   provider.token(iss="other"), provider.token(exp=int(time.time()) - 60), f"{other.rsplit('.', 1)[0]}.{good.rsplit('.', 1)[1]}", "x"]:
         assert not comes_in(token), token
     fetches, begun, provider.is_down = provider.fetches, time.monotonic(), True
-    assert not any(comes_in(provider.token({"kid": f"random{n}"})) for n in range(20))
+    for n in range(20):
+        # The provider may have that key, so the client must be able to retry.
+        with pytest.raises(AssertionError, match="the connection was closed"):
+            comes_in(provider.token({"kid": f"random{n}"}))
     wait_for(lambda: "; retrying" in secured.said())
     assert comes_in(good), "known keys count while their server is down"
     provider.rotate("second")
     provider.is_down = False
     rotated = provider.token()
-    wait_for(lambda: comes_in(rotated), seconds=70, every=0.5)
+
+    def is_fetched():
+        with contextlib.suppress(AssertionError):
+            return comes_in(rotated)
+
+    wait_for(is_fetched, seconds=70, every=0.5)
     # Not one for each token: the pause doubles seven times, up to ten seconds.
     assert not comes_in(good) and provider.fetches - fetches <= 9 + (time.monotonic() - begun) / 10
 

@@ -105,7 +105,12 @@ impl ClusterArgs {
         }
         let mut rest = Vec::new();
         if let Some(path) = &self.command_config {
-            let (left, notices) = settings.apply(read_file(path)?, also_known)?;
+            // One file serves the commands for brokers and those for the registry.
+            let mut entries = read_file(path)?;
+            entries.retain(|it| {
+                also_known.contains(&it.key.as_str()) || !crate::registry::KEYS.contains(&it.key.as_str())
+            });
+            let (left, notices) = settings.apply(entries, also_known)?;
             notices.iter().for_each(|notice| io.notice(format!("{}: {notice}", path.display())));
             rest = left;
         }

@@ -350,7 +350,7 @@ impl Layout {
 }
 
 /// Returns the properties file `text` with `key` set to `value` on its last line.
-fn with(text: &str, key: &str, value: &str) -> String {
+pub(super) fn with(text: &str, key: &str, value: &str) -> String {
     // A multi-line entry stays, and the new line overrides it.
     let is_old =
         |line: &str| line.split_once('=').is_some_and(|(old, _)| old.trim_end() == key) && !line.ends_with('\\');

@@ -175,9 +175,18 @@ fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
     for (id, url) in nodes.iter().filter_map(|node| Some((node.files.id, node.url("metrics")?))) {
         writeln!(io.out, "metrics of {id}: {url}")?;
     }
+    let mut registries = Vec::new();
+    for (id, url) in nodes.iter().filter_map(|node| Some((node.files.id, node.url("registry")?))) {
+        let url = url.replace("//0.0.0.0:", "//localhost:").replace("//[::]:", "//localhost:");
+        writeln!(io.out, "registry of {id}: {url}")?;
+        registries.push(url);
+    }
     let all = layout.ids().map(|id| layout.reached_at(id).to_string()).collect::<Vec<_>>().join(",");
     let mut login = String::new();
     if let Some(path) = layout.client_file() {
+        if !registries.is_empty() {
+            secure::add_registry(&path, &registries.join(","))?;
+        }
         let text = client::input::read(&path).map_err(at(&path))?;
         writeln!(io.out, "clients need what is in {}:\n\n{text}", path.display())?;
         login = format!(" --command-config {}", path.display());

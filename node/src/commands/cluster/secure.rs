@@ -3,14 +3,15 @@
 //! ```text
 //! DIR/ca.pem              the CA certificate; its private key is discarded
 //! DIR/nodes.pem           key and certificate of all nodes
-//! DIR/client.properties   the client configuration for the user `admin`
+//! DIR/client.properties   the client configuration for the user `admin`, for the brokers and the registry
 //! ```
 
 use super::at;
+use super::layout::with;
 use crate::identity::replace_with_mode;
 use crate::initial_users::{self, User};
 use crate::sys;
-use cli::failure::Failure;
+use cli::failure::{Failure, Outcome};
 use security::tls::authority::Authority;
 use std::path::Path;
 
@@ -70,4 +71,19 @@ pub(super) fn make(dir: &Path, pem: &Path, host: &str) -> Result<Secured, Failur
     ]
     .map(|(key, value)| (key, value.to_owned()));
     Ok(Secured { settings: settings.into(), users })
+}
+
+/// Adds the registry's `urls` and the same user to the client configuration. A later start can enable the registry, and
+/// only a running node knows its port.
+pub(super) fn add_registry(path: &Path, urls: &str) -> Outcome {
+    const USER_INFO: &str = "basic.auth.user.info";
+    let old = client::input::read(path).map_err(at(path))?;
+    let mut text = with(&old, "schema.registry.url", urls);
+
+    let option = |name: &str| Some(old.split_once(&format!(" {name}=\""))?.1.split_once('"')?.0);
+    if let Some((user, password)) = option("username").zip(option("password")).filter(|_| !old.contains(USER_INFO)) {
+        text = with(&text, "basic.auth.credentials.source", "USER_INFO");
+        text = with(&text, USER_INFO, &format!("{user}:{password}"));
+    }
+    replace_with_mode(path, text.as_bytes(), 0o600).map_err(at(path))
 }

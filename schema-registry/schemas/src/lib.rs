@@ -14,9 +14,11 @@ mod calendar;
 mod decimal;
 mod error;
 mod json_schema;
+mod outline;
 mod protobuf;
 
 pub use error::{DecodeError, EncodeError, Incompatibility, ParseError};
+pub use outline::Outline;
 pub use protobuf::decode_raw as decode_raw_protobuf;
 
 /// A schema language.

@@ -8,10 +8,13 @@ mod encode;
 mod jackson;
 mod logical;
 mod model;
+mod names;
 mod parse;
 mod print;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use names::outline;
 
 use crate::{DecodeError, Dependency, EncodeError, Incompatibility, ParseError, Strictness, Style};
 use model::{TypeId, Types};

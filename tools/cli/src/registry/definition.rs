@@ -1,6 +1,8 @@
 //! A schema as the command line names it: a file, its format and its references.
 
 use super::Registry;
+use super::register_tree::{self, IfAbsent, Registered};
+use super::tree::{Source, Tree};
 use crate::failure::Failure;
 use clap::Args;
 use registry_client::subject::referenced;
@@ -21,18 +23,27 @@ pub(super) struct DefinitionArgs {
     /// A type name, import path or $ref, and the subject that defines it; may be repeated [default version: the latest].
     #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = parse_reference)]
     references: Vec<ReferenceArg>,
+    /// A directory with the imports or Avro types that become its references; may be repeated. `register` registers them first, each
+    /// under its import path or full name.
+    #[arg(short = 'I', long = "include", value_name = "DIR")]
+    includes: Vec<PathBuf>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct ReferenceArg {
-    name: String,
+pub(super) struct ReferenceArg {
+    pub(super) name: String,
     subject: String,
     version: Option<i32>,
 }
 
 impl DefinitionArgs {
-    /// Reads the file, and looks up the versions that the references leave open.
-    pub(super) fn load(&self, registry: &Registry) -> Result<Definition, Failure> {
+    /// Reads the file, and looks up the versions that the references leave open. Also returns the versions of
+    /// the files that it depends on in the include paths.
+    pub(super) fn load(
+        &self,
+        registry: &Registry,
+        if_absent: IfAbsent,
+    ) -> Result<(Definition, Vec<Registered>), Failure> {
         let text = read_schema(&self.file)?;
         let extension = self.file.extension().and_then(|it| it.to_str()).map(str::to_ascii_lowercase);
         let format = match (self.format, extension.as_deref()) {
@@ -46,18 +57,32 @@ impl DefinitionArgs {
             }
         };
 
-        let mut references = Vec::new();
-        for ReferenceArg { name, subject, version } in self.references.iter().cloned() {
-            let version = match version {
-                Some(version) => version,
-                None => {
-                    let target = referenced(&self.subject, &subject);
-                    registry.run(|client| client.version(&target, VersionSelector::Latest))?.version
-                }
-            };
-            references.push(Reference { name, subject, version });
+        let bound = self.references.iter().map(|it| it.resolve(registry, &self.subject));
+        let bound = bound.collect::<Result<Vec<_>, _>>()?;
+        if self.includes.is_empty() {
+            return Ok((Definition { format, text, references: bound }, Vec::new()));
         }
-        Ok(Definition { format, text, references })
+
+        let source = Source::new(self.file.clone(), self.subject.clone(), format, text)?;
+        let mut tree = Tree::new(&self.includes, bound.iter().map(|it| it.name.clone()).collect())?;
+        let names = tree.add_dependencies(&source)?;
+        let (dependencies, by_name) = register_tree::apply(registry, &tree, &self.subject, &bound, if_absent)?;
+        let references = names.iter().map(|name| by_name[name].clone()).collect();
+        Ok((Definition { format, text: source.text, references }, dependencies))
+    }
+}
+
+impl ReferenceArg {
+    /// Looks up the latest version, if none is given. `referrer` selects the context.
+    pub(super) fn resolve(&self, registry: &Registry, referrer: &str) -> Result<Reference, Failure> {
+        let version = match self.version {
+            Some(version) => version,
+            None => {
+                let target = referenced(referrer, &self.subject);
+                registry.run(|client| client.version(&target, VersionSelector::Latest))?.version
+            }
+        };
+        Ok(Reference { name: self.name.clone(), subject: self.subject.clone(), version })
     }
 }
 
@@ -88,7 +113,7 @@ fn parse_format(name: &str) -> Result<Format, &'static str> {
 }
 
 /// A subject can contain colons, as in `:.context:name`, so only a final number is a version.
-fn parse_reference(text: &str) -> Result<ReferenceArg, &'static str> {
+pub(super) fn parse_reference(text: &str) -> Result<ReferenceArg, &'static str> {
     let parts = text.split_once('=').filter(|(name, rest)| !name.is_empty() && !rest.is_empty());
     let (name, rest) = parts.ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
     let versioned = rest.rsplit_once(':').and_then(|(subject, number)| Some((subject, number.parse::<i32>().ok()?)));

@@ -1,10 +1,13 @@
-//! Everything that a registry holds, as an import reads it.
+//! Everything that a registry holds, as an import or a list reads it.
 
 use super::connection::{found, setting_path};
 use registry_client::subject::context;
-use registry_client::{Client, Error, Version, escape};
+use registry_client::{Client, Error, Version, VersionSelector, escape};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Confluent's registry silently cuts a list of schemas off at `schema.search.max.limit`, which has this default.
+const SEARCH_LIMIT: usize = 1000;
 
 /// A subject, with its context, and a version number.
 pub(super) type Key = (String, i32);
@@ -39,6 +42,37 @@ pub(super) fn read(client: &Client) -> Result<BTreeMap<Key, Stored>, Error> {
         }
     }
     Ok(all)
+}
+
+/// The latest version of each subject. That takes one request, unless the registry cannot list its schemas at once.
+pub(super) fn latest_versions(client: &Client) -> Result<Vec<Version>, Error> {
+    let mut latest: BTreeMap<String, Version> = BTreeMap::new();
+    // The wildcard matches nothing in a registry without contexts, or under a URL that selects one.
+    for path in ["/schemas?latestOnly=true&subjectPrefix=%3A%2A%3A", "/schemas?latestOnly=true"] {
+        let response = match client.call("GET", path, None) {
+            Ok(response) => response,
+            Err(error @ Error::Rejected { status: 401 | 500.., .. }) => return Err(error),
+            // The route is missing, or its response is too large.
+            Err(_) => break,
+        };
+        let all = response.as_array().and_then(|all| all.iter().map(Version::from_json).collect::<Option<Vec<_>>>());
+        let Some(mut all) = all else { break };
+        let count = all.len();
+        all.sort_by_key(|it| it.version);
+        latest.extend(all.into_iter().map(|it| (it.subject.clone(), it)));
+        match count {
+            0 => {}
+            SEARCH_LIMIT => break,
+            _ => return Ok(latest.into_values().collect()),
+        }
+    }
+
+    let version = |subject: &String| match latest.remove(subject) {
+        Some(version) => Some(Ok(version)),
+        // A subject can be deleted after it was listed.
+        None => found(client.version(subject, VersionSelector::Latest)).transpose(),
+    };
+    client.subjects()?.iter().filter_map(version).collect()
 }
 
 /// A registry without contexts takes the wildcard literally or rejects it, so the plain list is read too.

@@ -3,6 +3,7 @@
 //! They are defined apart from [`Command`](crate::Command) and [`Applet`](crate::applet::Applet), which are exhaustive
 //! and released.
 
+mod config;
 mod connection;
 mod definition;
 #[cfg(test)]
@@ -10,8 +11,10 @@ pub(crate) mod fake;
 mod import;
 mod inventory;
 mod own;
+mod register_tree;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 pub(crate) use connection::{KEYS, Registry, RegistryArgs, is_registry_key};
 pub(crate) use definition::read_schema;

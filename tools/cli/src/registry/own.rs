@@ -1,9 +1,11 @@
 //! `ringlog schemas`.
 
-use super::connection::{found, setting_path};
+use super::config::{self, ConfigArgs};
+use super::connection::found;
 use super::definition::DefinitionArgs;
 use super::import::{self, ImportArgs};
-use super::{KEYS, Registry, RegistryArgs};
+use super::register_tree::{self, IfAbsent, RegisterTreeArgs, Registered};
+use super::{KEYS, Registry, RegistryArgs, inventory};
 use crate::client::{Settings, read_file};
 use crate::failure::{Failure, Outcome};
 use crate::io::Io;
@@ -19,9 +21,12 @@ use std::path::PathBuf;
 
 const AFTER_HELP: &str = "Examples:
   ringlog schemas register orders-value order.avsc
+  ringlog schemas register orders-value proto/shop/order.proto --include proto
+  ringlog schemas register-tree proto
   ringlog schemas check orders-value order.proto --reference money.proto=money
   ringlog schemas get orders-value --version 1
   ringlog schemas config orders-value --compatibility FULL
+  ringlog schemas config orders-value --set compatibilityPolicy=LENIENT --unset normalize
   ringlog schemas import --from http://old-registry:8081 --dry-run
 
 Exit codes:
@@ -56,11 +61,13 @@ enum Action {
     Get(GetArgs),
     /// Register a schema as a subject's next version, unless the subject has it already.
     Register(DefinitionArgs),
+    /// Register all .proto and .avsc files of a directory, with their references. A file's subject is its import path, or its Avro full name.
+    RegisterTree(RegisterTreeArgs),
     /// Check whether a subject would accept a schema. Exits with 0 if so, with 1 if not, and with 5 if there is no such subject.
     Check(CheckArgs),
     /// Delete a subject or a version. Records that use it stay readable, unless the deletion is permanent.
     Delete(DeleteArgs),
-    /// Show or change the compatibility level and the mode, globally or of a subject.
+    /// Show or change the compatibility level, the mode and other settings, globally or of a subject.
     Config(ConfigArgs),
     /// Copy another registry, with its ids, versions and compatibility levels. Repeat it to resume or catch up.
     Import(ImportArgs),
@@ -103,21 +110,6 @@ struct DeleteArgs {
     yes: bool,
 }
 
-#[derive(Clone, Debug, Args)]
-struct ConfigArgs {
-    /// The subject [default: the global settings].
-    subject: Option<String>,
-    /// BACKWARD, FORWARD or FULL, each also with _TRANSITIVE; or NONE.
-    #[arg(long, value_name = "LEVEL")]
-    compatibility: Option<String>,
-    /// READWRITE, READONLY or IMPORT.
-    #[arg(long, value_name = "MODE")]
-    mode: Option<String>,
-    /// Remove the subject's own settings, so that the global ones apply.
-    #[arg(long, requires = "subject", conflicts_with_all = ["compatibility", "mode"])]
-    reset: bool,
-}
-
 fn parse_version(text: &str) -> Result<VersionSelector, &'static str> {
     match text.parse::<i32>() {
         Ok(number @ 1..) => Ok(VersionSelector::Number(number)),
@@ -147,9 +139,10 @@ pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -
         Action::List { subject } => list(registry, subject.as_deref(), output, io),
         Action::Get(args) => get(registry, args, output, io),
         Action::Register(args) => register(registry, args, output, io),
+        Action::RegisterTree(args) => register_tree::run(registry, args, output, io),
         Action::Check(args) => check(registry, args, output, io),
         Action::Delete(args) => delete(registry, args, output, io),
-        Action::Config(args) => config(registry, args, output, io),
+        Action::Config(args) => config::run(registry, args, output, io),
         Action::Import(args) => import::run(registry, args, output, io),
     }
 }
@@ -160,11 +153,7 @@ fn list(registry: &Registry, subject: Option<&str>, output: Output, io: &mut Io<
             let numbers = client.versions(subject)?;
             numbers.into_iter().map(|number| client.version(subject, VersionSelector::Number(number))).collect()
         }
-        // A subject can be deleted after it was listed.
-        None => {
-            let subjects = client.subjects()?;
-            subjects.iter().filter_map(|it| found(client.version(it, VersionSelector::Latest)).transpose()).collect()
-        }
+        None => inventory::latest_versions(client),
     })?;
 
     if output == Output::Json {
@@ -206,22 +195,28 @@ fn get(registry: &Registry, args: &GetArgs, output: Output, io: &mut Io<'_>) -> 
 }
 
 fn register(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io<'_>) -> Outcome {
-    let (subject, definition) = (&args.subject, args.load(registry)?);
+    let (subject, (definition, dependencies)) = (&args.subject, args.load(registry, IfAbsent::Register)?);
     let id = registry.run(|client| client.register(subject, &definition))?;
     // Older registries return only the id. The schema is registered even if this user may not read it.
     let version = registry.client.look_up(subject, &definition).ok().map(|it| it.version);
 
     if output == Output::Json {
-        let document =
+        let mut document =
             json!({"schema": "ringlog.schemas.register/v1", "subject": subject, "version": version, "id": id});
+        if !dependencies.is_empty() {
+            document["dependencies"] = dependencies.iter().map(Registered::to_json).collect();
+        }
         return print_json(io, &document);
+    }
+    for Registered { subject, version, id, .. } in dependencies.iter().filter(|it| it.is_new) {
+        writeln!(io.out, "Registered version {version} of {}, with id {id}.", escaped(subject))?;
     }
     let place = version.map_or_else(|| "in".to_owned(), |version| format!("version {version} of"));
     Ok(writeln!(io.out, "The schema is {place} {}, with id {id}.", escaped(subject))?)
 }
 
 fn check(registry: &Registry, args: &CheckArgs, output: Output, io: &mut Io<'_>) -> Outcome {
-    let (subject, definition) = (&args.definition.subject, args.definition.load(registry)?);
+    let (subject, definition) = (&args.definition.subject, args.definition.load(registry, IfAbsent::Fail)?.0);
     let Verdict { is_compatible, messages } =
         registry.run(|client| match found(client.check(subject, &definition))? {
             Some(verdict) => Ok(verdict),
@@ -294,37 +289,4 @@ fn confirm(what: &str, io: &mut Io<'_>) -> Outcome {
         Some(false) => Err(Failure::failed("not confirmed; nothing was deleted")),
         None => Err(Failure::usage(warning).hint("add --yes to confirm")),
     }
-}
-
-fn config(registry: &Registry, args: &ConfigArgs, output: Output, io: &mut Io<'_>) -> Outcome {
-    let scope = args.subject.as_deref().unwrap_or_default();
-    let (config_path, mode_path) = (setting_path("config", scope), setting_path("mode", scope));
-    let (config, mode) = registry.run(|client| {
-        let mut changes = Vec::new();
-        changes.extend(args.mode.as_ref().map(|it| (&mode_path, json!({"mode": it.to_uppercase()}))));
-        changes
-            .extend(args.compatibility.as_ref().map(|it| (&config_path, json!({"compatibility": it.to_uppercase()}))));
-        // A read-only registry refuses a new level.
-        if args.mode.as_ref().is_some_and(|it| it.to_uppercase().starts_with("READONLY")) {
-            changes.reverse();
-        }
-        for (path, body) in changes {
-            client.call("PUT", path, Some(&body))?;
-        }
-        if args.reset {
-            found(client.call("DELETE", &mode_path, None))?;
-            found(client.call("DELETE", &config_path, None))?;
-        }
-        let effective = |path: &str| client.call("GET", &format!("{path}?defaultToGlobal=true"), None);
-        Ok((effective(&config_path)?, effective(&mode_path)?))
-    })?;
-
-    let (level, mode) = (config["compatibilityLevel"].as_str(), mode["mode"].as_str());
-    if output == Output::Json {
-        let document = json!({"schema": "ringlog.schemas.config/v1", "subject": args.subject, "compatibility": level, "mode": mode});
-        return print_json(io, &document);
-    }
-    let mut table = Table::new(&["SUBJECT", "COMPATIBILITY", "MODE"]);
-    table.row([args.subject.as_deref(), level, mode].map(crate::table::or_dash).into());
-    Ok(table.print(io.out)?)
 }

@@ -87,6 +87,42 @@ fn a_permanent_deletion_needs_confirmation_and_follows_a_soft_one() {
 }
 
 #[test]
+fn subjects_are_listed_in_one_request_where_the_registry_can() {
+    let version = |subject: &str| json!({"subject": subject, "version": 2, "id": 7, "schema": "{}"});
+    let at_once = Fake::new([("GET /schemas", json!([version("b"), version("a")]))]);
+    let one_by_one = Fake::new([
+        ("GET /subjects", json!(["a", "b", "deleted"])),
+        ("GET /subjects/a/versions/latest", version("a")),
+        ("GET /subjects/b/versions/latest", version("b")),
+    ]);
+    let (outcome, out) = run(&at_once, &["list"]);
+    outcome.unwrap();
+    assert_eq!(out.lines().count(), 3);
+    assert_eq!(out, run(&one_by_one, &["list"]).1);
+
+    // A list that may have been cut off is completed.
+    one_by_one.set("GET /schemas", Value::Array(vec![version("a"); 1000]));
+    assert_eq!(out, run(&one_by_one, &["list"]).1);
+}
+
+#[test]
+fn settings_are_typed_and_must_take_effect() {
+    let fake = Fake::new([
+        ("PUT /config/s", json!({})),
+        ("GET /config/s", json!({"compatibilityLevel": "FULL", "normalize": true})),
+        ("GET /mode/s", json!({"mode": "READWRITE"})),
+    ]);
+    let (outcome, out) = run(&fake, &["config", "s", "--set", "normalize=True", "--unset", "alias", "--unset", "mode"]);
+    outcome.unwrap();
+    assert!(out.contains("normalize") && !run(&fake, &["config", "s"]).1.contains("normalize"), "{out}");
+    assert_eq!(fake.writes(), ["DELETE /mode/s", "PUT /config/s"]);
+    assert_eq!(fake.bodies()[1], json!({"normalize": true, "alias": null}));
+
+    let failure = run(&fake, &["config", "s", "--set", "validateNewSchemas=false"]).0.unwrap_err();
+    assert!(failure.message.contains("ignored the setting validateNewSchemas"));
+}
+
+#[test]
 fn a_reference_cannot_forge_a_line() {
     let references = json!([{"name": "a\nerror: forged", "subject": "z", "version": 1}]);
     let fake =

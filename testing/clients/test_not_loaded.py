@@ -61,6 +61,7 @@ def test_a_node_without_a_quorum_calls_no_user_wrong(tmp_path):
                 describe_quorum = b"\x02\x13__cluster_metadata\x02" + bytes(7)
                 return [*found, error_code(sock, 55, 0, describe_quorum, flexible=True)]
 
+        node.format()
         node.start()
         wait_for(lambda: servers.is_open(port) and servers.is_open(node.controller_port), servers.START_S)
         assert verdicts() == [503, 503, None, None]

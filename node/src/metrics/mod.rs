@@ -341,6 +341,10 @@ impl Node for NodeMonitor {
         self.registry.client(user, peer)
     }
 
+    fn schema_registry_read_only(&self) -> Option<String> {
+        self.registry.console_read_only()
+    }
+
     fn log(&self) -> String {
         output::err().recent()
     }

@@ -106,6 +106,17 @@ impl SchemaRegistry {
         Some(registry_client::restrict(client, move |subject| registry.may_read(&caller, subject)))
     }
 
+    /// Why the console cannot change schemas. An external registry would authorize the node, not the user.
+    pub(crate) fn console_read_only(&self) -> Option<String> {
+        if self.external.is_some() {
+            return Some(format!(
+                "The registry at {REGISTRY_URL} is read-only here, because it cannot see your login."
+            ));
+        }
+        // The status alone also keeps the reason of the last refused write, which may no longer apply.
+        registry::Host::read_only(&*self.host).and_then(|_| self.registry.status().read_only)
+    }
+
     /// Writes the registry's metrics.
     pub(crate) fn expose(&self, out: &mut Exposition<'_>) {
         let status = self.registry.status();

@@ -36,7 +36,7 @@ impl<F: Fn(&str) -> bool> Restricted<F> {
         let segments: Vec<&str> = path.split('/').skip(1).collect();
         match segments.as_slice() {
             ["subjects"] | ["schemas", "ids", _, "versions"] => self.readable(path_and_query).map(Value::Array),
-            ["subjects", subject, "versions", ..] | ["config", subject] => {
+            ["subjects", subject, "versions", ..] | ["config" | "mode", subject] => {
                 self.authorize(&percent_decode_str(subject).decode_utf8_lossy())?;
                 // An alias leads to another subject.
                 let document = self.get(path_and_query)?;
@@ -45,6 +45,7 @@ impl<F: Fn(&str) -> bool> Restricted<F> {
                 }
                 Ok(document)
             }
+            ["config" | "mode"] => self.get(path_and_query),
             ["schemas", "ids", id] if self.may_read_id(id, query)? => self.get(path_and_query),
             ["schemas", "guids", guid] if self.may_read_guid(guid)? => self.get(path_and_query),
             ["schemas", "ids" | "guids", id] => {
@@ -129,7 +130,14 @@ mod tests {
 
         assert_eq!(client.subjects().unwrap(), ["a/b"]);
         assert_eq!(client.call("GET", "/schemas/ids/1/versions", None).unwrap(), json!([{"subject": "a/b"}]));
-        for path in ["/subjects/a%2Fb/versions/1", "/config/a%2Fb", "/schemas/ids/1", "/schemas/guids/one"] {
+        for path in [
+            "/subjects/a%2Fb/versions/1",
+            "/config/a%2Fb",
+            "/mode/a%2Fb",
+            "/mode",
+            "/schemas/ids/1",
+            "/schemas/guids/one",
+        ] {
             assert!(client.call("GET", path, None).is_ok(), "{path}");
             assert!(is_forbidden("DELETE", path), "{path}");
         }
@@ -137,6 +145,7 @@ mod tests {
             "/subjects/closed/versions",
             "/subjects/alias/versions/1",
             "/config/closed",
+            "/mode/closed",
             "/schemas/ids/2?subject=a%2Fb",
             "/schemas/guids/two",
             "/schemas",

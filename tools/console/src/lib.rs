@@ -80,6 +80,10 @@ pub trait Node: Send + Sync {
     fn schema_registry(&self, _user: Option<&str>, _peer: IpAddr) -> Option<registry_client::Client> {
         None
     }
+    /// Why the console cannot change schemas, whatever the user's permissions.
+    fn schema_registry_read_only(&self) -> Option<String> {
+        None
+    }
     /// Writes its metric families: Ringlog's if `ours`, and those with the names of Kafka's JMX exporter if `jmx`.
     fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>);
     /// How its cluster is reached; `None` while it starts, and on a node that is only a controller.
@@ -220,6 +224,7 @@ pub struct Console {
     watches: Vec<Arc<Watch>>,
     telemetry: Telemetry,
     history: Mutex<History>,
+    traffic: Mutex<admin::TrafficHistory>,
     sessions: admin::Sessions,
 }
 
@@ -231,7 +236,7 @@ impl Console {
         let watches = clusters.map(|(name, client)| Watch::new(name, client, &node, &settings)).collect();
         let (telemetry, history, sessions) =
             (Telemetry::default(), Mutex::default(), admin::Sessions::new(node.access_token()));
-        Arc::new(Console { node, settings, watches, telemetry, history, sessions })
+        Arc::new(Console { node, settings, watches, telemetry, history, traffic: Mutex::default(), sessions })
     }
 
     /// Serves until the process exits. Every further thread is started from the calling one, and inherits its priority.
@@ -245,6 +250,9 @@ impl Console {
         let sample = move |console: &Console| {
             if let Some(summary) = has_admin.then(|| console.node.summary()).flatten() {
                 lock(&console.history).add(now_ms(), &summary);
+            }
+            if let Err(why) = admin::sample_traffic(console) {
+                tracing::debug!("the throughput history lacks a sample: {why}");
             }
         };
         http::serve(self, listeners.chain(admin).collect(), history::STEP, sample)

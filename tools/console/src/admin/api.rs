@@ -2,7 +2,7 @@
 //! compares the two.
 
 use super::regions::RegionStatus;
-use super::{Caller, access, storage, subjects, topics, traffic};
+use super::{Caller, access, storage, subjects, topics, traffic, traffic_history};
 use crate::http::Request;
 use crate::watch::Group;
 use crate::{Console, Subject, lock, now_ms};
@@ -23,7 +23,7 @@ pub(super) fn read(console: &Console, caller: &Caller, route: &str, request: &Re
 
     let stale = match route {
         // These routes do not depend on this node's metadata, or they query the nodes directly.
-        "log" | "cluster" | "subjects" | "subject" | "schema" => None,
+        "log" | "cluster" | "subjects" | "subject-list" | "subject" | "schema" => None,
         "groups" | "group" | "consumers" if console.watches[0].failure().is_some() => {
             Some("Consumer lag cannot be evaluated at the moment.")
         }
@@ -67,7 +67,8 @@ fn dispatch(console: &Console, caller: &Caller, route: &str, request: &Request) 
         "sizes" => storage::sizes(caller, &name),
         "retention" => topics::retention(caller),
         "traffic" => traffic::read(caller, &name),
-        "subjects" | "subject" | "schema" => subjects::read(console, caller, route, request),
+        "traffic-history" => traffic_history::read(console, caller, &name),
+        "subjects" | "subject-list" | "subject" | "schema" => subjects::read(console, caller, route, request),
         "disks" => storage::disks(caller),
         "reassignments" => storage::reassignments(caller),
         "acls" => access::list_acls(caller),

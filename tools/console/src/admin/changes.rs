@@ -1,7 +1,7 @@
 //! The routes that write. Each connects with the user's own credentials, so the brokers authorize it.
 
 use super::api::config_resource;
-use super::{Caller, access, produce};
+use super::{Caller, access, produce, subject_changes};
 use crate::Console;
 use crate::http::Request;
 use client::admin::configs::resource::Change;
@@ -28,6 +28,8 @@ pub(super) fn subject(request: &Request) -> String {
         "operation",
         "resource",
         "pattern",
+        "version",
+        "permanent",
     ]
     .into_iter()
     .filter(|key| !body[key].is_null());
@@ -82,6 +84,7 @@ pub(super) fn apply(console: &Console, caller: &Caller, route: &str, request: &R
         "produce" => produce::produce(caller, caller.registry(console, request).as_ref(), &body),
         "produce-again" => produce::produce_again(caller, &body),
         "redrive" => produce::redrive(caller, &body),
+        _ if subject_changes::ROUTES.contains(&route) => subject_changes::apply(console, caller, route, request, &body),
         _ => Err(Failure::not_found("there is no such route")),
     }
 }

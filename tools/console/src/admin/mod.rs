@@ -20,11 +20,15 @@ mod records;
 mod regions;
 mod sessions;
 mod storage;
+mod subject_changes;
+mod subject_list;
 mod subjects;
 mod topics;
 mod traffic;
+mod traffic_history;
 
 pub(crate) use sessions::Sessions;
+pub(crate) use traffic_history::{TrafficHistory, sample as sample_traffic};
 
 use crate::Console;
 use crate::http::{File, JSON, Request, Response};
@@ -59,7 +63,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "image/svg+xml": "icon.svg",
     "text/javascript; charset=utf-8": "main.js" "api.js" "parts.js" "chart.js" "cluster.js" "topics.js" "messages.js" "groups.js" "configs.js" "regions.js"
         "table.js" "stale.js" "brokers.js" "reassignments.js" "security.js" "payload.js" "record.js" "export.js" "produce.js" "schemas.js"
-        "diff.js" "traffic.js",
+        "diff.js" "traffic.js" "subjects.js" "subject-actions.js" "schema-editor.js" "contract.js" "highlight.js",
 };
 
 /// The sender of a request, with the client settings that carry their identity.
@@ -195,7 +199,7 @@ fn authenticate_and_route(console: &Arc<Console>, request: &Request) -> Result<R
             .require_permission(if request.method == "DELETE" { Operation::Alter } else { Operation::AlterConfigs })
             .map(|()| crate::burrow::respond(console, request)),
     };
-    if !request.is_reading() && name != "api/plan-reset" {
+    if !request.is_reading() && !matches!(name, "api/plan-reset" | "api/check-schema") {
         let (who, outcome) = (
             caller.user.as_deref().unwrap_or("token holder"),
             if response.as_ref().is_ok_and(|it| it.status == 200) { "done" } else { "refused" },

@@ -1,32 +1,41 @@
-//! The routes of the Schemas page. They only read, and the registry authorizes each call.
+//! The routes that read subjects and schemas. The registry authorizes each call. Changes are in `subject_changes`.
 
-use super::Caller;
+use super::{Caller, subject_list};
 use crate::Console;
 use crate::http::Request;
 use client::exit::Exit;
 use client::failure::Failure;
+use client::{Cluster, Topics};
 use registry_client::{Client, Error, Version, VersionSelector, escape};
 use schemas::wire::{SchemaId, parse_guid};
 use serde_json::{Value, json};
 
-/// The routes `subjects`, `subject` and `schema`.
+/// The routes `subjects`, `subject-list`, `subject` and `schema`.
 pub(super) fn read(console: &Console, caller: &Caller, route: &str, request: &Request) -> Result<Value, Failure> {
     // The registry trusts the user name, so the brokers must verify that the password is still valid.
-    caller.connect()?;
-    let registry = caller.registry(console, request);
+    let mut client = caller.connect()?;
+    let (registry, read_only) = (caller.registry(console, request), console.node.schema_registry_read_only());
     if route == "subjects" {
-        let subjects = registry.as_ref().map(Client::subjects).transpose().map_err(failure)?;
-        return Ok(json!({ "has_registry": registry.is_some(), "subjects": subjects.unwrap_or_default() }));
+        let subjects = registry.as_ref().map(Client::subjects).transpose().map_err(failure)?.unwrap_or_default();
+        return Ok(json!({ "has_registry": registry.is_some(), "subjects": subjects, "read_only": read_only }));
     }
 
     let (registry, name) = (registry.ok_or_else(no_registry)?, request.parameter("name"));
-    let result = if route == "schema" {
-        schema(&registry, parse_id(&request.parameter("id").unwrap_or_default())?, name.as_deref())
+    if route == "schema" {
+        let id = parse_id(&request.parameter("id").unwrap_or_default())?;
+        return schema(&registry, id, name.as_deref()).map_err(failure);
+    }
+
+    let cluster = client.metadata(Topics::All)?;
+    let result = if route == "subject-list" {
+        subject_list::read(&registry, &cluster, request)
     } else {
         let name = name.ok_or_else(|| Failure::usage("name is required"))?;
-        subject(&registry, &name, parse_version(request.parameter("version").as_deref())?)
+        subject(&registry, &cluster, &name, parse_version(request.parameter("version").as_deref())?)
     };
-    result.map_err(failure)
+    let mut document = result.map_err(failure)?;
+    document["read_only"] = read_only.into();
+    Ok(document)
 }
 
 pub(super) fn no_registry() -> Failure {
@@ -43,19 +52,42 @@ pub(super) fn failure(error: Error) -> Failure {
     Failure::new(exit, format!("schema registry: {error}"))
 }
 
-/// One version, with the subject's other versions and its compatibility level.
-fn subject(registry: &Client, name: &str, selector: VersionSelector) -> Result<Value, Error> {
-    let Version { subject, version, id, definition } = registry.version(name, selector)?;
-    let definition = definition.under(&subject);
-    let escaped = escape(name);
-    let versions = optional(registry, &format!("/subjects/{escaped}/versions"))?;
-    let config = optional(registry, &format!("/config/{escaped}?defaultToGlobal=true"))?;
-    let referrers = optional(registry, &format!("/subjects/{escaped}/versions/{version}/referencedby"))?;
+/// The subject's topic under the default naming strategy, if it exists and the user may describe it.
+pub(super) fn topic_of<'a>(cluster: &Cluster, subject: &'a str) -> Option<&'a str> {
+    let name = subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key"))?;
+    cluster.topic(name).is_some().then_some(name)
+}
 
-    let integers = |list: &Value| Vec::from_iter(list.as_array().into_iter().flatten().filter_map(Value::as_i64));
+/// One version, with the subject's other versions and its settings. An alias leads to its target.
+fn subject(registry: &Client, cluster: &Cluster, name: &str, selector: VersionSelector) -> Result<Value, Error> {
+    let path = format!("/subjects/{}/versions", escape(name));
+    let stored = match selector {
+        VersionSelector::Number(number) => registry.call("GET", &format!("{path}/{number}?deleted=true"), None)?,
+        VersionSelector::Latest => match registry.call("GET", &format!("{path}/latest"), None) {
+            // A soft-deleted subject still has a page.
+            Err(error) if error.is_not_found() => registry.call("GET", &format!("{path}/latest?deleted=true"), None)?,
+            result => result?,
+        },
+    };
+    let Version { subject, version, id, definition } = Version::from_json(&stored).ok_or(Error::Malformed(path))?;
+
+    let escaped = escape(&subject);
+    let integers = |suffix: &str| -> Result<Vec<i64>, Error> {
+        let list = optional(registry, &format!("/subjects/{escaped}/versions{suffix}"))?;
+        Ok(list.as_array().into_iter().flatten().filter_map(Value::as_i64).collect())
+    };
+    let (versions, mut deleted) = (integers("")?, integers("?deleted=true")?);
+    deleted.retain(|it| !versions.contains(it));
+    let referrers = integers(&format!("/{version}/referencedby"))?;
+    let config = optional(registry, &format!("/config/{escaped}?defaultToGlobal=true"))?;
+    let mode = optional(registry, &format!("/mode/{escaped}?defaultToGlobal=true"))?;
+
     Ok(json!({
-        "version": version, "id": id, "definition": definition.to_json(), "versions": integers(&versions),
-        "compatibility": config["compatibilityLevel"].as_str(), "referenced_by": integers(&referrers),
+        "name": subject, "topic": topic_of(cluster, &subject), "version": version, "id": id,
+        "definition": definition.under(&subject).to_json(), "metadata": stored["metadata"], "rules": stored["ruleSet"],
+        "versions": versions, "deleted_versions": deleted, "referenced_by": referrers,
+        "compatibility": config["compatibilityLevel"].as_str(), "policy": config["compatibilityPolicy"].as_str(),
+        "mode": mode["mode"].as_str(),
     }))
 }
 
@@ -83,7 +115,7 @@ fn schema(registry: &Client, id: SchemaId, subject: Option<&str>) -> Result<Valu
 }
 
 /// Null for a detail that the user may not see, or that this registry does not offer.
-fn optional(registry: &Client, path: &str) -> Result<Value, Error> {
+pub(super) fn optional(registry: &Client, path: &str) -> Result<Value, Error> {
     match registry.call("GET", path, None) {
         Err(Error::Rejected { status: 400..=499, .. }) => Ok(Value::Null),
         result => result,
@@ -122,9 +154,8 @@ mod tests {
     #[test]
     fn a_reference_links_to_the_context_of_its_schema() {
         let registry = Client::new(Registry);
-        for page in
-            [subject(&registry, ":.eu:box", VersionSelector::Latest), schema(&registry, SchemaId::Id(2), Some("box"))]
-        {
+        let of_subject = subject(&registry, &Cluster::default(), ":.eu:box", VersionSelector::Latest);
+        for page in [of_subject, schema(&registry, SchemaId::Id(2), Some("box"))] {
             assert_eq!(page.unwrap()["definition"]["references"][0]["subject"], ":.eu:size");
         }
     }

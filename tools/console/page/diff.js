@@ -1,9 +1,12 @@
 // The differences between two texts, line by line.
+import { counted, h } from "./parts.js";
 
 /** @typedef {[" " | "-" | "+", string]} Line */
 
 /** The size of the table of common subsequences. Beyond it, everything between the first and the last change is shown as replaced. */
 const CELLS_MAX = 4_000_000;
+/** The unchanged lines that stay visible on each side of a change. */
+const CONTEXT = 3;
 
 /** @param {string} before @param {string} after @returns {Line[]} */
 export function diff(before, after) {
@@ -15,6 +18,42 @@ export function diff(before, after) {
 
   const changed = align(old.slice(head, old.length - tail), now.slice(head, now.length - tail));
   return [...marked(" ", old.slice(0, head)), ...changed, ...marked(" ", old.slice(old.length - tail))];
+}
+
+/**
+ * Draws a diff, with each long run of unchanged lines behind a button.
+ * @param {Line[]} lines @param {Content[]} before The content of each old line. @param {Content[]} after That of each new one.
+ */
+export function folded(lines, before, after) {
+  let [old, now] = [0, 0];
+  const rows = lines.map(([mark]) => {
+    const content = mark === "-" ? before[old] : after[now];
+    old += Number(mark !== "+");
+    now += Number(mark !== "-");
+    return h(mark === "+" ? "ins" : mark === "-" ? "del" : "span", {}, `${mark} `, content, "\n");
+  });
+
+  const element = h("pre", { class: "card diff" });
+  const isNearChange = (/** @type {number} */ at) => lines.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).some(([mark]) => mark !== " ");
+  for (let start = 0; start < rows.length; ) {
+    let end = start;
+    while (end < rows.length && !isNearChange(end)) end++;
+    // A button for a single line would save nothing.
+    element.append(end - start > 1 ? fold(rows.slice(start, end)) : rows[start]);
+    start = Math.max(end, start + 1);
+  }
+  return element;
+}
+
+function fold(/** @type {HTMLElement[]} */ rows) {
+  function unfold() {
+    rows.forEach((row) => button.before(row));
+    button.remove();
+    rows[0].tabIndex = -1;
+    rows[0].focus({ preventScroll: true });
+  }
+  const button = h("button", { type: "button", click: unfold }, `Show ${counted(rows.length, "unchanged line")}`);
+  return button;
 }
 
 /** @param {Line[0]} mark @param {string[]} lines @returns {Line[]} */

@@ -7,9 +7,11 @@ import { group, groups } from "./groups.js";
 import { field, fill, form, h } from "./parts.js";
 import { reassignments } from "./reassignments.js";
 import { regions } from "./regions.js";
-import { schema, subject, subjects } from "./schemas.js";
+import { newSubject, newVersion } from "./schema-editor.js";
+import { schema, subject } from "./schemas.js";
 import { security } from "./security.js";
 import { resetStale } from "./stale.js";
+import { subjects } from "./subjects.js";
 import { resetTables } from "./table.js";
 import { map, topic, topics } from "./topics.js";
 
@@ -20,6 +22,7 @@ const PAGES = new Map(Object.entries({
   map: ["Partitions", map], brokers: ["Brokers", brokers], cluster: ["Cluster", cluster], regions: ["Regions", regions],
   broker: ["Broker", broker], unhealthy: ["Unhealthy partitions", unhealthy], reassignments: ["Reassignments", reassignments],
   subjects: ["Schemas", subjects], subject: ["Subject", subject], schema: ["Schema", schema],
+  "new-subject": ["New subject", newSubject], "new-version": ["New version of", newVersion],
   security: ["Security", security], configs: ["Configuration", brokerConfigs], log: ["Log", log],
 }));
 
@@ -66,10 +69,10 @@ function draw(/** @type {AbortSignal} */ signal) {
   const lost = () => [h("p", {}, h("a", { href: "#/" }, "Go to the overview"))];
   const gate = session.has_logins ? login : session.needs_token && tokenLogin;
   const [kind, page] = gate && !session.may_change ? ["Log in", gate] : (PAGES.get(name) ?? ["Page not found", lost]);
-  const title = [topic, group, broker, subject, schema].some((it) => it === page) ? `${kind} ${parameters.get(page === schema ? "id" : "name") ?? ""}` : kind;
+  const title = [topic, group, broker, subject, schema, newVersion].some((it) => it === page) ? `${kind} ${parameters.get(page === schema ? "id" : "name") ?? ""}` : kind;
   document.title = `${title} · Ringlog`;
   for (const entry of document.querySelectorAll("header nav a")) {
-    if ([`#/${name}`, `#/${page === schema ? "subject" : name}s`].includes(entry.getAttribute("href") ?? "")) entry.setAttribute("aria-current", "page");
+    if ([`#/${name}`, `#/${[schema, newSubject, newVersion].some((it) => it === page) ? "subject" : name}s`].includes(entry.getAttribute("href") ?? "")) entry.setAttribute("aria-current", "page");
     else entry.removeAttribute("aria-current");
   }
   const exit = gate && session.may_change && h("button", { type: "button", click: logOut }, `Log out ${session.user ?? ""}`);

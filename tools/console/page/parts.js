@@ -118,6 +118,18 @@ export function ask(title, button, fields, submit) {
   });
 }
 
+/**
+ * Like `ask`, for a change that is confirmed by typing a name.
+ * @param {string} title @param {string} button @param {string} name @param {string} warning @param {() => Promise<unknown>} submit
+ */
+export function askForName(title, button, name, warning, submit) {
+  const typed = h("input", { required: true });
+  return ask(title, button, [h("p", {}, warning), field("Type its name", typed)], async () => {
+    if (typed.value !== name) throw new Error("The name does not match.");
+    await submit();
+  });
+}
+
 export const problem = (/** @type {unknown} */ error) => h("span", { class: "bad" }, error instanceof Error ? error.message : String(error));
 
 export const severity = (/** @type {string} */ word) => (["OK", "up"].includes(word) ? "good" : ["WARN", "under-replicated"].includes(word) ? "warn" : word === "inactive" ? "faint" : "bad");

@@ -1,5 +1,6 @@
 // The form that produces one record, optionally with a subject's schema.
 import { get, post } from "./api.js";
+import { highlighted } from "./highlight.js";
 import { field, fill, form, h, problem, select } from "./parts.js";
 import { FORMAT_NAMES } from "./payload.js";
 import { readable } from "./schemas.js";
@@ -47,7 +48,7 @@ function schemaFields(signal, topic, part) {
     if (latest instanceof Element) return fill(schema, latest);
     const { definition, version } = latest;
     ofMessage.hidden = definition.schemaType !== "PROTOBUF";
-    fill(schema, h("details", {}, h("summary", {}, `${FORMAT_NAMES[definition.schemaType]}, version ${version}`), h("pre", { class: "card" }, readable(definition))));
+    fill(schema, h("details", {}, h("summary", {}, `${FORMAT_NAMES[definition.schemaType]}, version ${version}`), highlighted(readable(definition), definition.schemaType)));
   }
 
   function offer(/** @type {string[]} */ subjects) {

@@ -1,15 +1,12 @@
-// The schema registry: its subjects, a subject's versions with their differences, and a schema by id.
+// A subject's versions with their differences, and a schema by id.
 import { get, poll } from "./api.js";
-import { diff } from "./diff.js";
-import { action, address, copy, counted, field, fill, h, link, refresh, select } from "./parts.js";
+import { contract, contractLines } from "./contract.js";
+import { diff, folded } from "./diff.js";
+import { highlighted, highlightLines } from "./highlight.js";
+import { action, address, copy, counted, field, fill, h, link, select } from "./parts.js";
 import { FORMAT_NAMES, indented } from "./payload.js";
-import { linked, searchable, table, textual } from "./table.js";
-
-const NO_REGISTRY = "No schema registry is configured. Set schema.registry.listener for the built-in one, or admin.schema.registry.url for another.";
-const NO_SUBJECTS = "There is no subject yet. Serializers register their schemas at schema.registry.listener. To show another registry, set admin.schema.registry.url.";
-
-/** Under the default naming strategy. */
-const topicOf = (/** @type {string} */ subject) => /^([\w.-]+)-(?:key|value)$/.exec(subject)?.[1] ?? null;
+import { deleteSchemas, setCompatibility, setMode, setPolicy } from "./subject-actions.js";
+import { table, textual } from "./table.js";
 
 export const readable = (/** @type {Definition} */ it) => (it.schemaType === "PROTOBUF" ? it.schema.trimEnd() : indented(it.schema));
 
@@ -19,41 +16,13 @@ const versionLink = (it) => h("a", { href: address("subject", { name: it.subject
 /** @param {string | number} id @param {string} subject It selects the context. */
 export const schemaLink = (id, subject) => h("a", { href: address("schema", { id: String(id), name: subject }) }, `schema ${id}`);
 
-export function subjects(/** @type {AbortSignal} */ signal) {
-  let empty = "";
-  const list = searchable("subjects", (/** @type {string} */ it) => it, (rows) => table("Subjects", rows, [
-    linked("Subject", "subject", (it) => it),
-    linked("Topic", "topic", topicOf),
-  ], { empty }));
-  const bar = h("div", { class: "bar" }, list.box);
-  poll(signal, bar, 10, async () => {
-    const response = await get("subjects", {}, signal);
-    empty = response.has_registry ? NO_SUBJECTS : NO_REGISTRY;
-    list.set(response.subjects);
-  });
-  return [bar, list.body];
-}
-
-/** A topic's tab. @param {AbortSignal} signal @param {string} topic */
-export function topicSubjects(signal, topic) {
-  const region = h("div");
-  poll(signal, region, 10, async () => {
-    const response = await get("subjects", {}, signal);
-    // The second form is that of TopicRecordNameStrategy, whose names have a namespace.
-    const isOwn = (/** @type {string} */ it) => topicOf(it) === topic || (it.startsWith(`${topic}-`) && /^\w+(\.\w+)+$/.test(it.slice(topic.length + 1)));
-    const empty = response.has_registry ? `There is no subject ${topic}-key or ${topic}-value. An opened record links to its own schema.` : NO_REGISTRY;
-    refresh(region, table("Subjects", response.subjects.filter(isOwn), [linked("Subject", "subject", (it) => it)], { empty }));
-  });
-  return region;
-}
-
 /** @param {AbortSignal} signal @param {URLSearchParams} parameters */
 export function subject(signal, parameters) {
   const [name, version, base] = ["name", "version", "compare"].map((it) => parameters.get(it) ?? "");
   return loaded(signal, async () => {
     const [it, other] = await Promise.all([get("subject", { name, version }, signal), base ? get("subject", { name, version: base }, signal) : null]);
-    // A reference can name a soft-deleted version, which is not listed.
-    const options = Object.fromEntries([...it.versions, it.version, other?.version ?? it.version].map((own) => [own, String(own)]));
+    const numbers = [...it.versions, ...it.deleted_versions, it.version];
+    const options = Object.fromEntries(numbers.map((own) => [own, it.deleted_versions.includes(own) ? `${own} (deleted)` : String(own)]));
     const [shown, compared] = [select(options), select({ "": "None", ...options })];
     [shown.value, compared.value] = [String(it.version), base];
     const submit = (/** @type {Event} */ event) => {
@@ -61,14 +30,40 @@ export function subject(signal, parameters) {
       location.hash = address("subject", { name, version: shown.value, compare: compared.value });
     };
 
-    const topic = topicOf(name);
+    const [old, now] = other && other.version > it.version ? [it, other] : [other, it];
+    const policy = it.definition.schemaType === "JSON" && it.policy && `; policy ${it.policy}`;
     return [
-      h("p", {}, `${FORMAT_NAMES[it.definition.schemaType]}; version ${it.version}; `, schemaLink(it.id, name), `; compatibility ${it.compatibility ?? "unknown"}`, topic && ["; topic ", link("topic", topic)], "."),
+      it.name !== name && h("p", {}, "This name stands for ", link("subject", it.name), "."),
+      h("p", {}, `${FORMAT_NAMES[it.definition.schemaType]}; version ${it.version}; `, schemaLink(it.id, it.name),
+        `; compatibility ${it.compatibility ?? "unknown"}`, policy, `; mode ${it.mode ?? "unknown"}`, it.topic && ["; topic ", link("topic", it.topic)], "."),
+      it.deleted_versions.includes(it.version) && h("p", { class: "warn" }, `This ${it.versions.length ? "version" : "subject"} is soft-deleted. Its records can still be decoded.`),
+      it.read_only == null ? actions(it) : h("p", { class: "faint" }, it.read_only),
       h("form", { submit }, field("Version", shown), field("Compare with", compared), h("button", { type: "submit" }, "Show")),
-      other ? changes(other, it) : definition(it.definition),
-      it.referenced_by.length > 0 && [h("h2", {}, "Referenced by"), h("ul", {}, it.referenced_by.map((id) => h("li", {}, schemaLink(id, name))))],
+      old ? changes(old, now, `From version ${old.version} to ${now.version}`) : definition(it.definition),
+      contract(it),
+      it.referenced_by.length > 0 && [h("h2", {}, "Referenced by"), h("ul", {}, it.referenced_by.map((id) => h("li", {}, schemaLink(id, it.name))))],
     ];
   });
+}
+
+function actions(/** @type {Reads["subject"]} */ it) {
+  const { name, version } = it;
+  /** @param {string} label @param {() => Promise<boolean>} change @param {string} next The address to show afterwards. */
+  const button = (label, change, next = location.hash) => h("button", { type: "button", click: async () => {
+    if (!(await change())) return;
+    history.replaceState(null, "", next);
+    dispatchEvent(new Event("hashchange"));
+  } }, label);
+
+  const [isVersionDeleted, isSubjectDeleted] = [it.deleted_versions.includes(version), it.versions.length === 0];
+  const isOnlyVersion = it.versions.length + it.deleted_versions.length === 1;
+  return h("div", { class: "bar" },
+    h("a", { class: "button", href: address("new-version", { name }) }, "New version"),
+    button("Set compatibility", () => setCompatibility(name, it.compatibility)),
+    it.definition.schemaType === "JSON" && button("Set policy", () => setPolicy(name, it.policy)),
+    button("Set mode", () => setMode(name, it.mode)),
+    !isOnlyVersion && button(`Delete version ${version}${isVersionDeleted ? " permanently" : ""}`, () => deleteSchemas(name, version, { permanent: isVersionDeleted }), address("subject", { name })),
+    button(`Delete the subject${isSubjectDeleted ? " permanently" : ""}`, () => deleteSchemas(name, null, { permanent: isSubjectDeleted }), "#/subjects"));
 }
 
 /** @param {AbortSignal} signal @param {URLSearchParams} parameters */
@@ -81,7 +76,7 @@ export function schema(signal, parameters) {
 }
 
 /** A version never changes, so it is requested only until that succeeds. @param {AbortSignal} signal @param {() => Promise<Content>} load */
-function loaded(signal, load) {
+export function loaded(signal, load) {
   const [region, done] = [h("div"), new AbortController()];
   poll(AbortSignal.any([signal, done.signal]), region, 5, async () => {
     fill(region, await load());
@@ -93,21 +88,22 @@ function loaded(signal, load) {
 function definition(/** @type {Definition} */ it) {
   const said = h("span", { role: "status" });
   return [
-    h("pre", { class: "card" }, readable(it)),
-    h("div", { class: "bar" }, action("Copy the schema", said, () => copy(readable(it))), said),
+    highlighted(readable(it), it.schemaType),
+    h("div", { class: "bar centred" }, action("Copy the schema", said, () => copy(readable(it))), said),
     it.references.length > 0 && [h("h2", {}, "References"), table("References", it.references, [textual("Name", (row) => row.name), { title: "Version", cell: versionLink }])],
   ];
 }
 
-/** From the lower version to the higher. @param {...Reads["subject"]} versions */
-function changes(...versions) {
-  const [old, now] = versions.sort((a, b) => a.version - b.version);
-  const text = (/** @type {Definition} */ it) => [readable(it), ...it.references.map((own) => `reference ${own.name}: ${own.subject}, version ${own.version}`)].join("\n");
-  const lines = diff(text(old.definition), text(now.definition));
+/** The differences in text, references, metadata and rules. @param {Reads["subject"]} old @param {Reads["subject"]} now @param {string} caption */
+export function changes(old, now, caption) {
+  const [before, after] = [old, now].map((it) => {
+    const text = readable(it.definition);
+    const references = it.definition.references.map((own) => `reference ${own.name}: ${own.subject}, version ${own.version}`);
+    const extra = [...references, ...contractLines(it)].flatMap((line) => line.split("\n"));
+    return { text: [text, ...extra].join("\n"), lines: [...highlightLines(text, it.definition.schemaType), ...extra] };
+  });
+  const lines = diff(before.text, after.text);
 
   const count = (/** @type {string} */ mark) => counted(lines.filter(([own]) => own === mark).length, "line");
-  return [
-    h("p", {}, `From version ${old.version} to ${now.version}: ${count("+")} added, ${count("-")} removed.`),
-    h("pre", { class: "card diff" }, lines.map(([mark, line]) => h(mark === "+" ? "ins" : mark === "-" ? "del" : "span", {}, `${mark} ${line}\n`))),
-  ];
+  return [h("p", {}, `${caption}: ${count("+")} added, ${count("-")} removed.`), folded(lines, before.lines, after.lines)];
 }

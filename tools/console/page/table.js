@@ -85,6 +85,17 @@ function moveFocus(/** @type {Event} */ event) {
   if (step) buttons[buttons.findIndex((it) => it === event.target) + step]?.focus();
 }
 
+/** Sets parameters of the address without showing the page again. An empty value removes one. @param {Record<string, string>} values */
+export function keepInAddress(values) {
+  const [page, query] = location.hash.split("?");
+  const parameters = new URLSearchParams(query);
+  for (const [name, value] of Object.entries(values)) {
+    if (value) parameters.set(name, value);
+    else parameters.delete(name);
+  }
+  history.replaceState(null, "", `${page}?${parameters}`);
+}
+
 /**
  * A list with a search box, whose text is kept in the address.
  * @template Row @param {string} what @param {(row: Row) => string} text @param {(rows: Row[]) => Content} draw
@@ -92,16 +103,8 @@ function moveFocus(/** @type {Event} */ event) {
 export function searchable(what, text, draw) {
   /** @type {Row[]} */
   let all = [];
-  const box = h("input", { type: "search", value: new URLSearchParams(location.hash.split("?")[1]).get("search"), input: () => { remember(); show(); } });
+  const box = h("input", { type: "search", value: new URLSearchParams(location.hash.split("?")[1]).get("search"), input: () => { keepInAddress({ search: box.value }); show(); } });
   const [count, list] = [h("p", { class: "faint", role: "status" }), h("div")];
-
-  function remember() {
-    const [page, query] = location.hash.split("?");
-    const parameters = new URLSearchParams(query);
-    if (box.value) parameters.set("search", box.value);
-    else parameters.delete("search");
-    history.replaceState(null, "", `${page}?${parameters}`);
-  }
 
   function show() {
     const words = box.value.toLowerCase().split(/\s+/);

@@ -2,10 +2,10 @@
 import { get, poll, post } from "./api.js";
 import { configs } from "./configs.js";
 import { messages } from "./messages.js";
-import { action, address, ask, bytes, counted, duration, field, groupStatus, h, refresh, select, tabs } from "./parts.js";
+import { action, address, ask, askForName, bytes, counted, duration, field, groupStatus, h, refresh, select, tabs } from "./parts.js";
 import { produce } from "./produce.js";
-import { topicSubjects } from "./schemas.js";
 import { isStale } from "./stale.js";
+import { topicSubjects } from "./subjects.js";
 import { linked, numeric, searchable, status, table, textual } from "./table.js";
 import { byteRate, throughput, watchTraffic } from "./traffic.js";
 
@@ -96,12 +96,7 @@ async function create() {
 
 /** Deletes records, once the user has typed the topic's name. @param {"Delete" | "Purge"} verb @param {string} name @param {string} warning */
 function destroy(verb, name, warning) {
-  const typed = h("input", { required: true });
-  const submit = async () => {
-    if (typed.value !== name) throw new Error("The name does not match.");
-    await post(verb === "Delete" ? "delete-topic" : "purge-topic", { name });
-  };
-  return ask(`${verb} ${name}`, verb, [h("p", {}, warning), field("Type its name", typed)], submit);
+  return askForName(`${verb} ${name}`, verb, name, warning, () => post(verb === "Delete" ? "delete-topic" : "purge-topic", { name }));
 }
 
 async function remove(/** @type {string} */ name) {

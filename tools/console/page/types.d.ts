@@ -29,8 +29,12 @@ interface Reads {
   group: Group;
   retention: { topics: Retention[] };
   traffic: { brokers: BrokerTraffic[]; unavailable: { broker: number; why: string }[] };
-  subjects: { has_registry: boolean; subjects: string[] };
-  subject: { version: number; id: number; definition: Definition; versions: number[]; compatibility: string | null; referenced_by: number[] };
+  /** Bytes in, bytes out and records in, per second. */
+  "traffic-history": { points: [seconds: number, rates: number[]][] };
+  /** `read_only` says why no schema can be changed. */
+  subjects: { has_registry: boolean; subjects: string[]; read_only: string | null };
+  "subject-list": SubjectList;
+  subject: SubjectVersion;
   schema: { definition: Definition; uses: { subject: string; version: number }[] };
   acls: { has_authorizer: boolean; acls: Acl[] };
   users: { users: ScramCredential[] };
@@ -51,6 +55,14 @@ interface Writes {
   redrive: [{ topic: string; records: string }, { redriven: number; copies: number }];
   "plan-reset": [Reset, { schema: string; group: string; executed: boolean; offsets: PlannedOffset[] }];
   reset: [Reset & { offsets: string }, Empty];
+  "check-schema": [Submission, { compatible: boolean; messages: string[] }];
+  "create-subject": [Submission, Registered];
+  "register-schema": [Submission, Registered];
+  "delete-subject": [{ name: string; permanent: boolean }, Empty];
+  "delete-version": [{ name: string; version: number; permanent: boolean }, Empty];
+  /** An empty `to` deletes the config or the mode. */
+  "configure-subject": [{ name: string; setting: string; to: string }, Empty];
+  "configure-registry": [{ setting: string; to: string }, Empty];
   "create-acl": [Acl, Empty];
   "delete-acl": [Acl, Empty];
   "set-user": [{ name: string; mechanism: string; password: string }, Empty];
@@ -165,6 +177,32 @@ interface PlannedOffset extends TopicPartition { before: Int64 | null; offset: I
 
 interface Acl { principal: string; host: string; permission: string; operation: string; resource: string; pattern: string; name: string }
 interface ScramCredential { name: string; mechanism: string; iterations: number }
+
+/** Null where the registry does not say. */
+interface SchemaSettings { compatibility: string | null; mode: string | null }
+/** `topic` is null unless it exists. */
+interface ListedSubject extends SchemaSettings { name: string; deleted: boolean; topic: string | null; type: string | null; version: number | null }
+/** One page of the `selected` subjects, with the global settings. `live` and `deleted` count all subjects. */
+interface SubjectList extends SchemaSettings { subjects: ListedSubject[]; offset: number; page_size: number; selected: number; live: number; deleted: number; read_only: string | null }
+interface Submission extends Definition { name: string }
+/** It is not `new` if the subject already had the schema. */
+interface Registered { version: number; new: boolean }
+
+interface SubjectVersion extends SchemaSettings {
+  /** The target, if the requested name is an alias. */
+  name: string;
+  topic: string | null;
+  version: number;
+  id: number;
+  definition: Definition;
+  metadata: unknown;
+  rules: unknown;
+  versions: number[];
+  deleted_versions: number[];
+  referenced_by: number[];
+  policy: string | null;
+  read_only: string | null;
+}
 
 /** `text` if it is UTF-8, otherwise `base64`. `bytes` is the size before truncation. */
 type Payload = { text?: string; base64?: string; bytes: number; cut: boolean; decoded?: Decoded; undecoded?: string } | null;

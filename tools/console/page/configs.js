@@ -12,6 +12,9 @@ const VALIDATION = new Map(["key", "value"].flatMap((part) => [
   [`confluent.${part}.subject.name.strategy`, STRATEGIES],
 ]));
 
+/** Lets a name or a list wrap between its parts. */
+const wrapping = (/** @type {string} */ text) => text.split(/(?<=,|[a-z]\.)/).map((part, index) => [index > 0 && h("wbr"), part]);
+
 /** @param {Setting[]} listed @returns {Setting[]} */
 function withValidation(listed) {
   const validation = [...VALIDATION].map(([name, choices]) => {
@@ -54,11 +57,11 @@ export function configs(signal, kind, name) {
   }
   const editButton = (/** @type {Setting} */ it) => h("button", { type: "button", "aria-label": `Edit ${it.name}`, click: () => edit(it) }, "Edit");
   const list = searchable("settings", (/** @type {Setting} */ it) => it.name, (rows) => table("Settings", rows, [
-    { title: "Name", key: (it) => it.name, cell: (it) => h(differs(it) ? "b" : "span", {}, it.name) },
-    { title: "Value", cell: (it) => h("code", {}, text(it, it)) },
-    { title: "Default", cell: (it) => differs(it) && h("code", {}, text(it, it.synonyms.find((other) => other.source === DEFAULT))) },
+    { title: "Name", key: (it) => it.name, cell: (it) => h(differs(it) ? "b" : "span", {}, wrapping(it.name)) },
+    { title: "Value", cell: (it) => h("code", {}, wrapping(text(it, it))) },
+    { title: "Default", cell: (it) => differs(it) && h("code", {}, wrapping(text(it, it.synonyms.find((other) => other.source === DEFAULT)))) },
     textual("Source", (it) => it.source.replace("_CONFIG", "").replaceAll("_", " ").toLowerCase()),
-    { title: "Change", cell: (it) => (it.read_only ? h("span", { class: "faint" }, "requires a restart") : editButton(it)) },
+    { title: "Change", cell: (it) => (it.read_only ? h("span", { class: "faint" }, "needs restart") : editButton(it)) },
   ]));
   function show() {
     const shown = all.filter((it) => !differing.checked || differs(it));

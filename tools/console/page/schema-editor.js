@@ -21,6 +21,10 @@ export const newSubject = (_, parameters) => editor(parameters.get("name") ?? ""
 export function newVersion(signal, parameters) {
   return loaded(signal, async () => {
     const latest = await get("subject", { name: parameters.get("name") ?? "" }, signal);
+    // The broker has added the subject's context to each reference. With it, an unchanged schema would count as a new one.
+    const context = /^:\.[^:]*:/.exec(latest.name)?.[0] ?? "";
+    for (const it of latest.definition.references) if (it.subject.startsWith(context)) it.subject = it.subject.slice(context.length);
+
     const kept = latest.metadata != null || latest.rules != null ? " It keeps that version's metadata and rules." : "";
     return [h("p", {}, `It starts from version ${latest.version}; compatibility ${latest.compatibility ?? "unknown"}.${kept}`), editor(latest.name, latest)];
   });
@@ -32,7 +36,7 @@ function editor(subject, latest) {
   const format = select(Object.fromEntries(Object.keys(EXAMPLES).map((it) => [it, FORMAT_NAMES[it]])), { change: () => showExample() });
   const text = h("textarea", { class: "source", required: true, rows: 18, spellcheck: "false", autocapitalize: "off" }, latest && readable(latest.definition));
   const file = h("input", { type: "file", change: () => openFile() });
-  const references = referenceFields(subject, latest?.definition.references ?? []);
+  const references = referenceFields(latest?.definition.references ?? []);
   const [verdict, preview] = [h("div", { role: "status" }), h("div")];
   const showExample = () => { text.placeholder = EXAMPLES[format.value]; };
   format.value = latest?.definition.schemaType ?? "AVRO";
@@ -79,8 +83,8 @@ function editor(subject, latest) {
   return [element, verdict, preview];
 }
 
-/** A row of fields for each reference. @param {string} referrer @param {Definition["references"]} initial */
-function referenceFields(referrer, initial) {
+/** A row of fields for each reference. @param {Definition["references"]} initial */
+function referenceFields(initial) {
   const list = h("div", { class: "references" });
 
   /** @param {{name: string, subject: string, version: number}} it */
@@ -96,9 +100,7 @@ function referenceFields(referrer, initial) {
     return row;
   }
 
-  // The broker has added the referrer's context. With it, an unchanged schema would count as a new one.
-  const context = /^:\.[^:]*:/.exec(referrer)?.[0] ?? "";
-  for (const it of initial) add({ ...it, subject: it.subject.startsWith(context) ? it.subject.slice(context.length) : it.subject });
+  initial.forEach(add);
 
   const values = () => [...list.children].map((row) => {
     const [name, subject, version] = [...row.querySelectorAll("input")].map((it) => it.value.trim());

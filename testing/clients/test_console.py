@@ -342,6 +342,13 @@ def test_an_edited_setting_stays_in_view_and_is_confirmed(console):
     expect(console.page.get_by_role("link", name="Overview")).to_be_in_viewport()
 
 
+def test_a_long_value_leaves_every_column_of_the_settings_in_view(console):
+    table = console.open("configs").says("log.dirs").main.locator(".scroll")
+    for width in (360, 1024, 1280):
+        console.page.set_viewport_size({"width": width, "height": 800})
+        assert table.evaluate("it => it.scrollWidth <= it.clientWidth"), width
+
+
 def test_times_name_their_zone(browser, shop):
     with browser.new_context(timezone_id="Asia/Kolkata") as context:
         console = Console(context.new_page(), shop).open("topic?name=orders")

@@ -56,6 +56,11 @@ def test_changes_are_confirmed(broker):
     ("create-acl", ACL | {"principal": ""}, 400, "principal is required"),
     ("set-user", {"name": "a", "mechanism": "PLAIN", "password": "b"}, 400, "expected SCRAM-SHA-256"),
     ("set-user", {"name": "a", "mechanism": "SCRAM-SHA-256"}, 400, "password is required"),
+    ("configure-subject", {"name": "", "setting": "mode", "to": "READONLY"}, 400, "name is required"),
+    ("configure-subject", {"name": "s", "setting": "mode"}, 400, "to is required"),
+    ("configure-registry", {"setting": "alias", "to": "s"}, 400, "expected compatibility"),
+    ("delete-version", {"name": "s"}, 400, "version: expected a number"),
+    ("check-schema", {"name": "s", "schemaType": "XML", "schema": "<a/>"}, 400, "AVRO, PROTOBUF or JSON"),
     ("group?name=biling", None, 404, "did you mean `billing`?"),
 ])
 def test_bad_input_is_explained(broker, route, body, status, text):

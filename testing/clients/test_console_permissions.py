@@ -98,6 +98,13 @@ def test_a_schema_needs_describe_on_its_topic(request, tmp_path, registry):
         for route in ("subject?name=hidden-value", "subject?name=hidden-value&version=1", f"schema?id={hidden}", f"schema?id={hidden}&name=open-value"):
             assert [shop.admin.call(route).status, clerk.call(route).status] == [200, 403], route
 
+        listed = clerk.ok("subject-list")
+        assert [(it["name"], it["topic"], it["mode"]) for it in listed["subjects"]] == [("open-value", "open", "READWRITE")] and listed["live"] == 1
+
+        # An external registry cannot authorize the user, so not even a super user changes it.
+        assert (listed["read_only"] is None) == (registry == "built-in")
+        assert shop.admin.call("configure-subject", {"name": "open-value", "setting": "mode", "to": ""}).status == (200 if registry == "built-in" else 403)
+
         # Neither decoding nor encoding reveals a schema.
         route = f"records?topic=open&records=0:{offset}&decode-key=auto&decode-value=auto"
         assert shop.admin.ok(route)["record"]["value"]["decoded"]["json"] == '{"salary":1}'
@@ -105,6 +112,25 @@ def test_a_schema_needs_describe_on_its_topic(request, tmp_path, registry):
         assert found["key"]["decoded"]["json"] == '{"count":1}'
         assert "decoded" not in found["value"] and "DESCRIBE" in found["value"]["undecoded"]
         assert clerk.call("produce", {"topic": "open", "value": "{}", "value-subject": "hidden-value"}).status == 403
+
+
+def test_a_change_to_a_schema_needs_its_permission(shop):
+    schema = {"schemaType": "AVRO", "schema": '"string"'}
+    assert shop.clerk.ok("check-schema", schema | {"name": "readable-key"})["compatible"]
+    assert shop.clerk.ok("create-subject", schema | {"name": "writable-key"}) == {"version": 1, "new": True}
+    for route, body in [
+        ("check-schema", schema | {"name": "hidden-key"}),
+        ("register-schema", schema | {"name": "readable-key"}),
+        ("delete-version", {"name": "writable-key", "version": 1}),
+        ("delete-subject", {"name": "writable-key"}),
+        ("configure-subject", {"name": "writable-key", "setting": "compatibility", "to": "NONE"}),
+        ("configure-registry", {"setting": "mode", "to": "READONLY"}),
+    ]:
+        assert shop.clerk.call(route, body).status == 403, route
+
+    for permanent in (False, True):
+        shop.admin.ok("delete-subject", {"name": "writable-key", "permanent": permanent})
+    wait_for(lambda: 'admin: POST /api/delete-subject name="writable-key" permanent=true: done' in shop.said())
 
 
 def test_downloading_a_record_needs_read(shop):

@@ -190,14 +190,30 @@ def test_a_search_without_the_new_parameters_is_unchanged(shop):
 
 
 def test_a_topic_shows_its_throughput(console, tmp_path):
-    rate = console.open("topic?name=busy&tab=Throughput").says("Collecting data").main.locator("figure", has_text="Records in").locator("b")
+    rate = console.open("topic?name=busy&tab=Throughput").main.locator("figure", has_text="Records in").locator("b")
 
     def has_rate():
         produce(console.broker.address, "busy", [b"x"] * 10)
         return re.match("[1-9]", rate.inner_text())
 
     wait_for(has_rate)
-    check_types(console.broker.console, ["traffic", "retention", "subjects", "messages?topic=events&page=first&decode-key=integer"], tmp_path)
+    check_types(console.broker.console, ["traffic", "traffic-history", "retention", "subjects", "messages?topic=events&page=first&decode-key=integer"], tmp_path)
+
+
+@pytest.mark.full
+def test_throughput_is_recorded_while_no_page_is_open(console):
+    def peak(topic):
+        points = json.loads(http(f"{console.broker.console}/api/traffic-history?name={topic}").text)["points"]
+        return max((rates[2] for _, rates in points), default=0) if len(points) > 1 else 0
+
+    def is_recorded():
+        produce(console.broker.address, "busy", [b"x"] * 10)
+        return peak("busy") > 0
+
+    console.open("log")
+    wait_for(is_recorded, seconds=90)
+    assert peak("absent") == 0
+    expect(console.open("topic?name=busy&tab=Throughput").page.get_by_role("img", name=re.compile(r"Records in: .*, max (?!0/s)"))).to_be_visible()
 
 
 @pytest.mark.full

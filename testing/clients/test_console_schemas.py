@@ -1,4 +1,4 @@
-"""The console with the built-in schema registry, in a browser: decoding, encoding and the Schemas page."""
+"""The console with the built-in schema registry, in a browser: decoding, encoding, and managing schemas."""
 import json
 import re
 
@@ -20,6 +20,8 @@ LONG = 2**63 - 1
 FIELDS = [{"name": "id", "type": "long"}, {"name": "city", "type": "string"}]
 MONEY = 'syntax = "proto3"; message Money { int64 cents = 1; }'
 INVOICE = 'syntax = "proto3"; import "money.proto"; message Invoice { Money total = 1; }'
+CONTRACT = {"metadata": {"properties": {"owner": HOSTILE, "key": "hunter2"}, "sensitive": ["key"], "tags": {"Invoice.total": ["PII"]}},
+            "ruleSet": {"domainRules": [{"name": "positive", "kind": "CONDITION", "type": "CEL", "mode": "WRITE", "expr": "message.total.cents > 0"}]}}
 
 
 def avro(fields):
@@ -47,7 +49,7 @@ def shop():
         register("orders-value", schema=avro([*FIELDS, {"name": "note", "type": "string", "default": "", "doc": HOSTILE}]))
         register("typed-value", schema=avro(FIELDS))
         register("money", schemaType="PROTOBUF", schema=MONEY)
-        invoice = register("invoices-value", schemaType="PROTOBUF", schema=INVOICE, references=[{"name": "money.proto", "subject": "money", "version": 1}])
+        invoice = register("invoices-value", schemaType="PROTOBUF", schema=INVOICE, references=[{"name": "money.proto", "subject": "money", "version": 1}], **CONTRACT)
 
         payloads = [b"\xfe" + b"\xff" * 8 + b"\x01\x08Oslo", b"\x02\x08Rome", b"\x02\x08Rome!"]
         produce(broker.address, "orders", [*(framed(order, it) for it in payloads), framed(9999, b"\x02")])
@@ -96,6 +98,59 @@ def test_two_versions_are_compared(console):
     expect(console.main.locator("ins", has_text='"name": "note"')).to_have_count(1)
     assert console.main.locator("img, script").count() == 0
 
+    first_field = console.main.locator(".token-string", has_text='"id"')
+    expect(first_field).to_have_count(0)
+    console.main.get_by_role("button", name="unchanged lines").first.click()
+    expect(first_field).to_be_visible()
+
+
+def test_a_subject_shows_its_metadata_and_rules(console):
+    expect(console.open("subject?name=invoices-value").says(HOSTILE).says("PII").column("Rules", 6)).to_have_text(["message.total.cents > 0"])
+    expect(console.main.locator(".token-keyword")).to_have_text(["syntax", "import", "message"])
+    assert "hunter2" not in console.main.inner_text()
+
+
+def test_a_subject_is_created_checked_evolved_and_deleted(console):
+    def follow(name):
+        console.main.get_by_role("link", name=name, exact=True).click()
+        return console
+
+    def row():
+        return console.main.get_by_role("row", name="carts-value").get_by_role("cell")
+
+    cart = 'syntax = "proto3"; import "money.proto"; message Cart { Money total = 1; }'
+    console.open("subjects", token=True)
+    follow("Create a subject").set(Subject="money", Type="Protobuf", Schema=cart).press("Check").says("Invalid schema")
+    console.press("Add a reference").set(Reference_name="money.proto", Referenced_subject="money").press("Register").says("already exists")
+    console.set(Subject="carts-value").press("Check").says("The schema is valid").press("Register").says("Protobuf; version 1")
+
+    follow("New version").press("Register").says("version 1 already has this schema")
+    console.set(Schema=cart.replace("Money total", "int32 total")).press("Check").says("The schema is incompatible").press("Register").says("Schema being registered is incompatible")
+    console.set(Schema=cart.replace("}", "string user = 2; }")).press("Register").says("From version 1 to 2: 1 line added, 0 lines removed")
+    console.press("Set compatibility").set(Compatibility="FULL").press("Save").says("compatibility FULL")
+    console.press("Set mode").set(Mode="READONLY").press("Save").says("mode READONLY")
+    console.press("Delete version 2").press("Delete").says("read-only mode").press("Cancel")
+    # No topic has that name, so there is no link.
+    expect(console.open("subjects", token=True).set(Search="CARTS").says("1 of 5 subjects").column("Subjects", 1)).to_have_count(1)
+    expect(row()).to_have_text(["carts-value", "Protobuf", "2", "FULL", "READONLY", "–"])
+
+    follow("carts-value").press("Set mode").set(Mode="Inherit").press("Save").says("mode READWRITE")
+    console.press("Delete version 2").press("Delete").says("Protobuf; version 1").says("2 (deleted)")
+    console.press("Delete the subject").set(Type="carts-value").press("Delete").says("4 subjects, and 1 deleted").page.get_by_label("Show deleted").check()
+    expect(row().first).to_have_text("carts-value deleted")
+    follow("carts-value").press("Delete the subject permanently").set(Type="carts").press("Delete permanently").says("The name does not match")
+    console.set(Type="carts-value").press("Delete permanently")
+    expect(console.main.get_by_text("4 subjects", exact=True)).to_be_visible()
+    expect(console.column("Subjects", 6).get_by_role("link")).to_have_text(["invoices", "orders", "typed"])
+
+
+def test_validation_is_turned_on_in_the_settings_of_a_topic(console):
+    console.open("topic?name=invoices&tab=Settings", token=True).press("Edit confluent.value.schema.validation").set(Value="true").press("Save")
+    console.says("Saved: confluent.value.schema.validation is true.")
+    console.press("Add a setting").set(Name="retention.mss", Value="1d").press("Save").says("did you mean `retention.ms`")
+    console.set(Name="retention.ms").press("Save").says("Saved: retention.ms is 86400000.")
+    console.open("topic?name=invoices&tab=Produce", token=True).says("Protobuf, version 1").set(Encode_the_value="None: send the text", Value="plain").press("Send").says("INVALID_RECORD")
+
 
 def test_links_lead_from_a_record_and_a_topic_to_schemas_and_their_references(console):
     def follow(name):
@@ -109,10 +164,10 @@ def test_links_lead_from_a_record_and_a_topic_to_schemas_and_their_references(co
     console.says("message Invoice").open("subject?name=none").says("schema registry:")
 
 
-@pytest.mark.parametrize("place", tiers.cases(["subjects", "subject?name=invoices-value", "subject?name=orders-value&compare=1"], quick=["subject?name=orders-value&compare=1"]))
+@pytest.mark.parametrize("place", tiers.cases(["subjects", "subject?name=invoices-value", "subject?name=orders-value&compare=1", "new-version?name=invoices-value"], quick=["subject?name=orders-value&compare=1"]))
 def test_the_pages_are_accessible_and_fit_a_phone(console, place):
     page = console.open(place).page
-    expect(console.main.locator("table, .card").first).to_be_visible()
+    expect(console.main.locator("table, .card, textarea").first).to_be_visible()
     if not page.evaluate("'axe' in window"):
         page.evaluate((needs.installed("npm/node_modules") / "axe-core/axe.min.js").read_text())
 
@@ -126,5 +181,5 @@ def test_the_pages_are_accessible_and_fit_a_phone(console, place):
 
 
 def test_responses_have_the_types_that_the_page_declares(shop, tmp_path):
-    routes = ["subjects", "subject?name=invoices-value", "subject?name=money", f"schema?id={shop.order_id}", "messages?topic=orders&decode-value=auto"]
+    routes = ["subjects", "subject-list", "subject?name=invoices-value", "subject?name=money", f"schema?id={shop.order_id}", "messages?topic=orders&decode-value=auto"]
     check_types(shop.console, routes, tmp_path)

@@ -66,6 +66,10 @@ impl Host for NodeHost {
         }
     }
 
+    fn cluster_id(&self) -> Option<String> {
+        self.image()?.cluster_id().map(str::to_owned)
+    }
+
     fn read_only(&self) -> Option<ReadOnly> {
         Some(match self.image()?.schema_write_block()? {
             SchemaWriteBlock::Restoring => ReadOnly::Restoring,

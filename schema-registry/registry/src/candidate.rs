@@ -9,8 +9,8 @@ use crate::error::{Error, Result};
 use crate::json::Json;
 use crate::parser::Parsed;
 use crate::record::{Content, Kind, Version};
-use crate::subject;
-use crate::view::{Action, View};
+use crate::view::View;
+use crate::{metadata, subject};
 use schemas::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX};
 use schemas::{Policy, Strictness};
 use std::sync::Arc;
@@ -41,10 +41,10 @@ impl<'a> Candidate<'a> {
         let context = subject::context(subject);
         for reference in &mut content.references {
             let target = subject::qualify(context, &reference.subject);
-            view.authorize(Action::Read, &target)?;
             if reference.version == -1 {
                 reference.version = view.state.latest(&target).map_or(-1, |it| it.number);
             }
+            view.authorize_version(&target, reference.version)?;
         }
 
         let configured = view.state.inherited(Kind::Config, subject, "normalize").and_then(Json::as_bool);
@@ -85,12 +85,11 @@ impl<'a> Candidate<'a> {
 
     /// Metadata and rules that the request leaves out match any.
     fn has_attributes_of(&self, stored: &Content) -> bool {
-        let Content { format, references, metadata, rule_set, .. } = &self.content;
+        let Content { format, references, .. } = &self.content;
         *format == stored.format
             && references.len() == stored.references.len()
             && references.iter().all(|it| stored.references.contains(it))
-            && (metadata.is_none() || *metadata == stored.metadata)
-            && (rule_set.is_none() || *rule_set == stored.rule_set)
+            && metadata::matches(&self.content, stored)
     }
 
     fn is_equivalent(&self, version: &Version) -> bool {
@@ -150,6 +149,7 @@ pub(crate) fn verbatim<'a>(view: &View<'a>, subject: &str, content: &Content) ->
     let Content { format, text, references, metadata: None, rule_set: None } = content else { return None };
     let is_same =
         *format == newest.content.format && *text == newest.content.text && *references == newest.content.references;
-    let is_readable = references.iter().all(|it| view.may_read(&subject::qualify(newest.context(), &it.subject)));
+    // A caller that may read the version may read its references.
+    let is_readable = references.is_empty() || view.may_read(subject);
     (is_same && is_readable && !newest.is_deleted && view.shows(newest)).then_some(newest)
 }

@@ -19,6 +19,11 @@ pub trait Host: Send + Sync + 'static {
     /// Whether the ACLs allow this. It runs for each subject of a list, and must not block.
     fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool;
 
+    /// The id of the Kafka cluster, once the node knows it. It must not block.
+    fn cluster_id(&self) -> Option<String> {
+        None
+    }
+
     /// Why this cluster must not write `_schemas` now, if so. It runs before each write, and for [`Status`](crate::Status).
     fn read_only(&self) -> Option<ReadOnly>;
 

@@ -6,7 +6,8 @@
 use crate::candidate::Candidate;
 use crate::decide::settings;
 use crate::error::{Code, Error, Result};
-use crate::json::{Json, number, object, string};
+use crate::json::{self, Json, number, object, string};
+use crate::list;
 use crate::record::{Content, Version};
 use crate::request::{Read, Selector, Shape};
 use crate::subject::{self, DEFAULT_CONTEXT};
@@ -18,16 +19,11 @@ use std::collections::BTreeSet;
 pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
     let readable = |name: &str| view.subject(Action::Read, name);
     let json = match read {
-        Read::Subjects => names(view, listed(view).filter(|it| view.shows(it)).map(|it| &*it.subject)),
+        Read::Subjects => list::subjects(view),
         Read::Contexts => names(view, listed(view).map(Version::context).chain([DEFAULT_CONTEXT])),
-        Read::Schemas => {
-            let is_latest = |it: &Version| view.state.latest(&it.subject).is_some_and(|last| last.number == it.number);
-            let selected =
-                listed(view).filter(|it| view.shows(it) && (!view.query.flag("latestOnly") || is_latest(it)));
-            Json::Array(view.query.page(selected).map(|it| view.describe(it)).collect::<Result<_>>()?)
-        }
+        Read::Schemas => list::schemas(view)?,
 
-        Read::Schema(id, shape) => return schema(view, *id, context_of(view, *id), *shape),
+        Read::Schema(id, shape) => return schema(view, *id, &context_of(view, *id), *shape),
         Read::SubjectsOf(id) => names(view, uses(view, *id)?.into_iter().map(|it| &*it.subject)),
         Read::VersionsOf(id) => {
             let pair = |it: &Version| object([("subject", string(&it.subject)), ("version", number(it.number))]);
@@ -35,17 +31,29 @@ pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
         }
         Read::IdsOf(guid) => {
             first_readable(view, *guid, DEFAULT_CONTEXT)?;
-            let readable = holders(view, *guid, DEFAULT_CONTEXT).filter(|it| view.may_read(&it.subject));
+            let readable = holders(view, *guid, DEFAULT_CONTEXT).filter(|it| view.may_read_version(it));
             let ids = BTreeSet::from_iter(readable.map(|it| (it.context(), it.id))).into_iter();
             list(view, ids.map(|(context, id)| object([("context", string(context)), ("id", number(id))])))
         }
 
-        Read::Versions(name) => list(view, view.versions(&readable(name)?)?.into_iter().map(|it| number(it.number))),
-        Read::Version(name, selector, Shape::Object) => view.describe(view.version(&readable(name)?, *selector)?)?,
-        Read::Version(name, selector, Shape::Text) => return view.text(view.version(&readable(name)?, *selector)?),
+        Read::Versions(name) => list::versions(view, &readable(name)?)?,
+        Read::Version(name, selector, shape) => {
+            let version = view.version(&view.subject_of_version(name, *selector)?, *selector)?;
+            match shape {
+                Shape::Object => view.describe(version)?,
+                Shape::Text => return view.text(version),
+            }
+        }
         Read::ReferencedBy(name, selector) => {
-            let referrers = view.state.referrers(view.version(&readable(name)?, *selector)?).iter();
-            let ids = referrers.filter(|it| !it.is_deleted && view.may_read(&it.subject)).map(|it| it.id);
+            // A soft-deleted version can still have referrers, which prevent its hard delete.
+            let subject = view.subject_of_version(name, *selector)?;
+            let stored = match selector {
+                Selector::Number(number) => view.state.version(&subject, *number),
+                Selector::Latest => None,
+            };
+            let version = stored.map_or_else(|| view.version(&subject, *selector), |it| Ok(&**it))?;
+            let referrers = view.state.referrers(version).iter();
+            let ids = referrers.filter(|it| view.shows(it) && view.may_read(&it.subject)).map(|it| it.id);
             list(view, BTreeSet::from_iter(ids).into_iter().map(number))
         }
         Read::LatestWithMetadata(name) => {
@@ -56,53 +64,87 @@ pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
         }
 
         Read::Lookup(name, content) => {
-            let subject = readable(name)?;
-            let versions = view.versions(&subject)?;
+            let subject = view.state.resolve(name);
+            let versions = view.readable_versions(&subject)?;
             let found = Candidate::new(view, &subject, content.clone())?.find(&versions);
+            if found.is_none() {
+                // The schema may be in a version that the caller may not read.
+                view.authorize(Action::Read, &subject)?;
+            }
             view.describe(found.ok_or_else(|| Code::SchemaNotFound.with("Schema not found"))?)?
         }
-        Read::Check(name, selector, content) => check(view, &readable(name)?, *selector, content)?,
+        Read::Check(name, selector, content) => match check(view, &readable(name)?, *selector, content) {
+            Err(Error { code: Code::InvalidSchema, message }) if view.query.flag("verbose") => {
+                object([("is_compatible", Json::Bool(false)), ("messages", Json::Array(vec![Json::String(message)]))])
+            }
+            verdict => verdict?,
+        },
         Read::Setting(kind, scope) => settings::show(view, *kind, scope)?,
     };
     Ok(json.to_string())
 }
 
+/// The response that names the cluster. The registry's own id is the default of Confluent's.
+pub(crate) fn cluster_id(id: Option<String>) -> Result<String> {
+    let id = id.ok_or_else(|| Code::Store.with("The broker has not loaded the cluster's metadata yet. Try again."))?;
+    let clusters = object([("kafka-cluster", string(&id)), ("schema-registry-cluster", string("schema-registry"))]);
+    let scope = object([("path", Json::Array(Vec::new())), ("clusters", clusters)]);
+    Ok(object([("scope", scope), ("id", string(""))]).to_string())
+}
+
 /// The response for an id in this context. There it never changes its meaning, so a success is right even from an old state.
 pub(crate) fn schema(view: &View<'_>, id: SchemaId, context: &str, shape: Shape) -> Result<String> {
     let version = first_readable(view, id, context)?;
-    match shape {
-        Shape::Object => Ok(Json::Object(view.schema(version)?).to_string()),
-        Shape::Text => view.text(version),
+    if let Shape::Text = shape {
+        return view.text(version);
     }
+    let mut members = view.schema(version)?;
+    if let SchemaId::Id(_) = id {
+        // Java's client resolves the references in the context of this subject.
+        let requested = requested_subject(view);
+        let named =
+            holders(view, id, context).filter(|it| subject::split(&it.subject).1 == subject::split(&requested).1);
+        let named = named.filter(|it| view.may_read_version(it)).max_by_key(|it| (!it.is_deleted, it.number));
+        let named = named.unwrap_or(version);
+        members.extend(json::members([("subject", string(&named.subject)), ("version", number(named.number))]));
+        let highest = view.state.mark.highest.get(context).filter(|_| view.query.flag("fetchMaxId"));
+        members.extend(highest.map(|it| ("maxId".to_owned(), number(*it))));
+    }
+    Ok(Json::Object(members).to_string())
 }
 
 /// The requested context, if it has the id, and under the requested subject if one is named. Only then does a lookup need no catch-up:
 /// otherwise a newer state may have a better match in another context.
-pub(crate) fn known_context<'a>(view: &View<'a>, id: SchemaId) -> Option<&'a str> {
-    let requested = requested_context(view);
-    let name = subject::split(view.query.text("subject").unwrap_or_default()).1;
+pub(crate) fn known_context(view: &View<'_>, id: SchemaId) -> Option<String> {
+    let requested = requested_subject(view);
+    let (context, name) = subject::split(&requested);
     let is_match = |version: &Version| {
         name.is_empty() || matches!(id, SchemaId::Guid(_)) || subject::split(&version.subject).1 == name
     };
-    (holders(view, id, requested).any(is_match) && context_of(view, id) == requested).then_some(requested)
+    let is_known = holders(view, id, context).any(is_match) && !view.query.flag("fetchMaxId");
+    is_known.then(|| context_of(view, id)).filter(|it| it == context)
 }
 
-/// The context that the parameter `subject` names.
-fn requested_context<'a>(view: &View<'a>) -> &'a str {
-    subject::context(view.query.text("subject").unwrap_or_default())
+/// The parameter `subject` as it is spelled, or else its target if it is an alias.
+fn requested_subject(view: &View<'_>) -> String {
+    let name = view.query.text("subject").unwrap_or_default();
+    let stored = subject::qualify(DEFAULT_CONTEXT, name);
+    let target = view.state.resolve(&stored);
+    if target == stored || subject::split(&stored).1.is_empty() { name.to_owned() } else { target }
 }
 
 /// The requested context, unless only another one has the id under a subject of the requested name.
 ///
 /// Every context counts from 1, so the requested one often has the same id for an unrelated subject.
-fn context_of<'a>(view: &View<'a>, id: SchemaId) -> &'a str {
-    let (requested, name) = (requested_context(view), view.query.text("subject"));
-    let (SchemaId::Id(number), Some(name)) = (id, name) else { return requested };
-    let all = view.state.with_id(number);
-    if all.iter().any(|it| &*it.subject == name) {
-        return requested;
-    }
-    all.iter().find(|it| subject::split(&it.subject).1 == name).map_or(requested, |it| it.context())
+fn context_of(view: &View<'_>, id: SchemaId) -> String {
+    let name = requested_subject(view);
+    let all = match id {
+        SchemaId::Id(number) if !name.is_empty() => view.state.with_id(number),
+        _ => &[],
+    };
+    let exact = all.iter().find(|it| *it.subject == *name);
+    let holder = exact.or_else(|| all.iter().find(|it| subject::split(&it.subject).1 == name));
+    holder.map_or(subject::context(&name), |it| it.context()).to_owned()
 }
 
 /// The versions that have this id. A GUID is the same in every context.
@@ -115,7 +157,8 @@ fn holders<'a>(view: &View<'a>, id: SchemaId, context: &str) -> impl Iterator<It
 }
 
 fn first_readable<'a>(view: &View<'a>, id: SchemaId, context: &str) -> Result<&'a Version> {
-    holders(view, id, context).find(|it| view.may_read(&it.subject)).ok_or_else(|| {
+    let direct = holders(view, id, context).find(|it| view.may_read(&it.subject));
+    direct.or_else(|| holders(view, id, context).find(|it| view.may_read_version(it))).ok_or_else(|| {
         let name = match id {
             SchemaId::Id(id) => id.to_string(),
             SchemaId::Guid(guid) => format_guid(guid),
@@ -130,9 +173,9 @@ fn first_readable<'a>(view: &View<'a>, id: SchemaId, context: &str) -> Result<&'
 }
 
 fn uses<'a>(view: &View<'a>, id: SchemaId) -> Result<Vec<&'a Version>> {
-    let context = context_of(view, id);
+    let context = &context_of(view, id);
     first_readable(view, id, context)?;
-    Ok(holders(view, id, context).filter(|it| view.shows(it) && view.may_read(&it.subject)).collect())
+    Ok(holders(view, id, context).filter(|it| view.shows(it) && view.may_read_version(it)).collect())
 }
 
 /// The versions of the readable subjects that `subjectPrefix` selects.

@@ -117,6 +117,7 @@ impl Registry {
         let query = &request.query;
         match &request.route {
             Route::Constant(body) => Ok((*body).to_owned()),
+            Route::ClusterId => read::cluster_id(self.store.host.cluster_id()),
             Route::Read(route @ Read::Lookup(..)) => {
                 self.store.search(|state| self.with_view(state, caller, query, |view| read::respond(view, route)))
             }
@@ -148,7 +149,7 @@ impl Registry {
     pub(crate) fn known_schema(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
         let Route::Read(Read::Schema(id, shape)) = request.route else { return None };
         self.with_view(state, caller, &request.query, |view| {
-            read::schema(view, id, read::known_context(view, id)?, shape).ok()
+            read::schema(view, id, &read::known_context(view, id)?, shape).ok()
         })
     }
 
@@ -156,7 +157,7 @@ impl Registry {
     pub(crate) fn needs_no_broker(&self, state: &State, request: &Request) -> bool {
         let view = View { state, parser: &self.store.parser, query: &request.query, allows: &|_| true };
         match request.route {
-            Route::Constant(_) => true,
+            Route::Constant(_) | Route::ClusterId => true,
             Route::Read(Read::Schema(id, _)) => read::known_context(&view, id).is_some(),
             Route::Read(_) | Route::Write(_) => false,
         }

@@ -18,6 +18,7 @@ pub(crate) struct Request {
 pub(crate) enum Route {
     /// A response that depends on no state.
     Constant(&'static str),
+    ClusterId,
     Read(Read),
     Write(Write),
 }
@@ -53,7 +54,7 @@ pub(crate) enum Write {
     Unset(Kind, String),
 }
 
-/// A version in a path.
+/// A version in a path or a registration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Selector {
     Latest,
@@ -72,7 +73,8 @@ pub(crate) enum Shape {
 pub(crate) struct Submission {
     pub(crate) content: Content,
     pub(crate) id: Option<i32>,
-    pub(crate) version: Option<i32>,
+    /// `Latest` asks for the schema to be the newest version, even if an older one has it.
+    pub(crate) version: Option<Selector>,
 }
 
 /// The decoded parameters.
@@ -123,6 +125,7 @@ fn route(method: &str, context: &str, segments: &[&str], body: &[u8]) -> Result<
     Ok(Some(match (method, segments) {
         ("GET" | "POST", []) => Route::Constant("{}"),
         ("GET", ["schemas", "types"]) => Route::Constant(r#"["JSON","PROTOBUF","AVRO"]"#),
+        ("GET", ["v1", "metadata", "id"]) => Route::ClusterId,
         ("GET", ["contexts"]) => read(Read::Contexts),
         ("DELETE", ["contexts", name]) => write(Write::DeleteContext(subject::checked(&context_name(name), "")?)),
         ("GET", ["schemas"]) => read(Read::Schemas),
@@ -186,9 +189,14 @@ fn parse_body(body: &[u8]) -> Result<Members> {
 }
 
 fn submission(mut fields: Members) -> Result<Submission> {
-    // Clients send 0 or -1 for "not set".
-    let positive = |name: &str| find(&fields, name).and_then(as_i32).filter(|it| *it > 0);
-    let (id, version) = (positive("id"), positive("version"));
+    // Clients send 0 for "not set", and also -1 for an id.
+    let integer = |name: &str| find(&fields, name).and_then(as_i32);
+    let id = integer("id").filter(|it| *it > 0);
+    let version = match integer("version") {
+        Some(number @ 1..) => Some(Selector::Number(number)),
+        Some(-1) => Some(Selector::Latest),
+        _ => None,
+    };
     Ok(Submission { content: Content::take(&mut fields).map_err(Error::invalid_schema)?, id, version })
 }
 
@@ -225,9 +233,9 @@ impl Query {
         self.text(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// The items that `offset` and `limit` select. A negative limit is none.
+    /// The items that `offset` and `limit` select. A limit below 1 is none.
     pub(crate) fn page<I: IntoIterator>(&self, items: I) -> std::iter::Take<std::iter::Skip<I::IntoIter>> {
-        let count = |name| self.text(name).and_then(|value| value.parse::<usize>().ok());
+        let count = |name| self.text(name).and_then(|value| value.parse::<usize>().ok()).filter(|it| *it > 0);
         items.into_iter().skip(count("offset").unwrap_or(0)).take(count("limit").unwrap_or(usize::MAX))
     }
 }

@@ -109,6 +109,11 @@ impl State {
         self.settings.get(&kind)?.get(scope)
     }
 
+    /// The scopes that have a setting, in no order.
+    pub(crate) fn scopes(&self, kind: Kind) -> impl Iterator<Item = &str> {
+        self.settings.get(&kind).into_iter().flat_map(HashMap::keys).map(String::as_str)
+    }
+
     /// A field of the scope's own setting, or else of its context's, or else of the global one.
     pub(crate) fn inherited(&self, kind: Kind, scope: &str, field: &str) -> Option<&Json> {
         let context = subject::qualify(subject::context(scope), "");

@@ -4,7 +4,7 @@ use crate::Permission;
 use crate::error::{Code, Error, Result};
 use crate::json::{self, Json, string};
 use crate::parser::Parser;
-use crate::record::Version;
+use crate::record::{Content, Version};
 use crate::request::{Query, Selector};
 use crate::state::State;
 use crate::subject;
@@ -57,8 +57,13 @@ impl<'a> View<'a> {
 
     /// Whether `deleted` and `deletedOnly` select the version.
     pub(crate) fn shows(&self, version: &Version) -> bool {
+        self.shows_state(version.is_deleted)
+    }
+
+    /// Whether they select a subject or a version in this state.
+    pub(crate) fn shows_state(&self, is_deleted: bool) -> bool {
         let is_deleted_only = self.query.flag("deletedOnly");
-        if version.is_deleted { is_deleted_only || self.query.flag("deleted") } else { !is_deleted_only }
+        if is_deleted { is_deleted_only || self.query.flag("deleted") } else { !is_deleted_only }
     }
 
     /// The selected versions of a subject, which must have one.
@@ -67,10 +72,11 @@ impl<'a> View<'a> {
         if versions.is_empty() { Err(Error::subject_not_found(subject)) } else { Ok(versions) }
     }
 
+    /// The latest version is never a deleted one.
     pub(crate) fn version(&self, subject: &str, selector: Selector) -> Result<&'a Version> {
         let versions = self.versions(subject)?;
         let number = match selector {
-            Selector::Latest => versions.last().map_or(0, |it| it.number),
+            Selector::Latest => self.state.latest(subject).map_or(-1, |it| it.number),
             Selector::Number(number) => number,
         };
         versions.into_iter().find(|it| it.number == number).ok_or_else(|| Error::version_not_found(number))
@@ -87,6 +93,17 @@ impl<'a> View<'a> {
     /// What an id stands for.
     pub(crate) fn schema(&self, version: &Version) -> Result<json::Members> {
         let mut members = version.content.members();
+        // Records leave out the type of an Avro schema, and responses do not.
+        json::set(&mut members, "schemaType", string(&version.content.format));
+        if self.query.text("referenceFormat") == Some("qualified") && version.context() != subject::DEFAULT_CONTEXT {
+            let mut content = Content::clone(&version.content);
+            for reference in content.references.iter_mut().filter(|it| !it.subject.starts_with(":.")) {
+                reference.subject = subject::qualify(version.context(), &reference.subject);
+            }
+            for (name, value) in content.members() {
+                json::set(&mut members, &name, value);
+            }
+        }
         if self.query.text("format").is_some() {
             json::set(&mut members, "schema", Json::String(self.text(version)?));
         }

@@ -1,6 +1,7 @@
 //! Soft and hard deletion. A soft-deleted version keeps its id readable; a hard delete must follow one, and writes tombstones.
 //!
-//! A soft-deleted schema prevents the hard delete of its references, because its id can still be read.
+//! A soft-deleted schema prevents the hard delete of its references, because its id can still be read. A subject's config
+//! and mode stay until its last version is hard-deleted.
 
 use super::{Decision, require_writable, settings};
 use crate::error::{Code, Error, Result};
@@ -32,7 +33,9 @@ pub(super) fn subject(view: &View<'_>, subject: &str) -> Result<Decision> {
     for version in deleted {
         require_unreferenced(view, version, |referrer| *referrer.subject != *subject)?;
     }
-    records.extend(setting_tombstones(view, subject));
+    if is_permanent {
+        records.extend(setting_tombstones(view, subject));
+    }
 
     let response = Json::Array(deleted.iter().map(|it| number(it.number)).collect());
     Ok(Decision { records, response, summary: format!("{} subject {subject:?}", verb(view)) })
@@ -49,7 +52,7 @@ pub(super) fn version(view: &View<'_>, subject: &str, selector: Selector) -> Res
     require_writable(view, subject)?;
 
     let name = format!("Subject '{subject}' Version {}", version.number);
-    let records = match (is_permanent, version.is_deleted) {
+    let mut records = match (is_permanent, version.is_deleted) {
         (true, true) => tombstones(&[version]),
         (false, false) => vec![Version { is_deleted: true, ..version.clone() }.record()],
         (true, false) => {
@@ -63,6 +66,9 @@ pub(super) fn version(view: &View<'_>, subject: &str, selector: Selector) -> Res
         }
     };
     require_unreferenced(view, version, |_| true)?;
+    if is_permanent && view.state.versions(subject).count() == 1 {
+        records.extend(setting_tombstones(view, subject));
+    }
 
     let summary = format!("{} version {} of subject {subject:?}", verb(view), version.number);
     Ok(Decision { records, response: number(version.number), summary })

@@ -5,9 +5,9 @@ use crate::candidate::Candidate;
 use crate::error::{Code, Error, Result};
 use crate::json::Json;
 use crate::record::{Content, Kind, Version};
-use crate::request::Submission;
-use crate::subject;
+use crate::request::{Selector, Submission};
 use crate::view::View;
+use crate::{metadata, subject};
 use std::collections::{BTreeMap, HashMap};
 
 pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) -> Result<Decision> {
@@ -15,12 +15,20 @@ pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) ->
     if name.is_empty() {
         return Err(Code::InvalidSubject.with("The subject is empty."));
     }
+    let is_reserved = ["__GLOBAL", "__EMPTY"].contains(&name) || subject.starts_with(subject::GLOBAL_SCOPE);
+    if is_reserved && state.versions(subject).next().is_none() {
+        return Err(Code::InvalidSubject.with(format!("The name '{subject}' is reserved. Choose another one.")));
+    }
     let is_import = state.mode(subject) == "IMPORT";
     let mut candidate = Candidate::new(view, subject, completed(view, subject, &submission.content, is_import))?;
 
     // Serializers register at every start, so this succeeds in every mode.
     let is_requested = |it: &Version| {
-        submission.id.is_none_or(|id| id == it.id) && submission.version.is_none_or(|number| number == it.number)
+        submission.id.is_none_or(|id| id == it.id)
+            && submission.version.is_none_or(|selector| match selector {
+                Selector::Number(number) => number == it.number,
+                Selector::Latest => state.latest(subject).is_some_and(|latest| latest.number == it.number),
+            })
     };
     let live = Vec::from_iter(state.versions(subject).map(|it| &**it).filter(|it| !it.is_deleted && is_requested(it)));
     if let Some(existing) = candidate.find(&live) {
@@ -30,7 +38,10 @@ pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) ->
     require_writable(view, subject)?;
     state.mark.require_room(context)?;
     let next = state.versions(subject).next_back().map_or(Some(1), |it| it.number.checked_add(1));
-    let number = submission.version.or(next).ok_or_else(|| Code::NotPermitted.with("No version number is left."))?;
+    let number = match submission.version {
+        Some(Selector::Number(number)) => number,
+        Some(Selector::Latest) | None => next.ok_or_else(|| Code::NotPermitted.with("No version number is left."))?,
+    };
     let version = match (is_import, submission.id) {
         (true, Some(id)) => imported(view, &candidate, Version::new(subject, number, id, candidate.content.clone()))?,
         (true, None) => {
@@ -48,6 +59,10 @@ pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) ->
         }
         (false, None) => {
             inherit(view, subject, &mut candidate.content);
+            if submission.version.is_some() || metadata::has_version(&candidate.content) {
+                let own = candidate.content.metadata.take().unwrap_or(Json::Null);
+                candidate.content.metadata = Some(merge(own, metadata::of_version(number)));
+            }
             candidate.validate()?;
             require_compatible(view, subject, &candidate)?;
 

@@ -7,45 +7,68 @@ use super::{Decision, require_writable};
 use crate::error::{Code, Error, Result};
 use crate::json::{self, Json, Members, find, object, string};
 use crate::record::{self, Kind, Record};
-use crate::subject;
+use crate::subject::{self, GLOBAL_SCOPE};
 use crate::view::{Action, View};
+use std::collections::BTreeSet;
 
 const LEVEL: &str = "compatibilityLevel";
 const LEVELS: &[&str] =
     &["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"];
 const MODES: &[&str] = &["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
+const FLAGS: &[&str] = &["normalize", "validateFields", "validateNewSchemas", "validateRules"];
+const TEXTS: &[&str] = &["alias", "aliasForDeks", "compatibilityGroup"];
+const OBJECTS: &[&str] = &["defaultMetadata", "overrideMetadata", "defaultRuleSet", "overrideRuleSet"];
+
+/// Which fields a response has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fields {
+    /// Those that the scope sets itself. The level and the mode are always there, because clients require them.
+    Own,
+    Inherited,
+}
 
 /// The response to GET.
 pub(crate) fn show(view: &View<'_>, kind: Kind, scope: &str) -> Result<Json> {
     if is_subject(scope) {
         view.authorize(Action::Read, scope)?;
     }
-    if view.state.setting(kind, scope).is_none() && !scope.is_empty() && !view.query.flag("defaultToGlobal") {
+    if view.query.flag("defaultToGlobal") {
+        return Ok(describe(view, kind, scope, Fields::Inherited));
+    }
+    if view.state.setting(kind, scope).is_none() && !has_default(scope) {
         return Err(not_set(kind, scope));
     }
-    Ok(effective(view, kind, scope))
+    Ok(describe(view, kind, scope, Fields::Own))
 }
 
+/// Changes the fields that the body names. Null clears one.
 pub(super) fn set(view: &View<'_>, kind: Kind, scope: &str, fields: &Members) -> Result<Decision> {
     authorize(view, scope)?;
     let changes = match kind {
         Kind::Config => config_changes(view, scope, fields)?,
+        Kind::Mode if fields.iter().any(|(name, value)| name == "mode" && *value == Json::Null) => {
+            let (records, summary) = (tombstones(view, kind, scope), format!("deleted {}", name(kind, scope)));
+            return Ok(Decision { records, response: Json::Object(Vec::new()), summary });
+        }
         Kind::Mode => mode_changes(view, scope, fields)?,
     };
+    let summary = format!("set {} to {}", name(kind, scope), Json::Object(changes.clone()));
 
     let old = view.state.setting(kind, scope);
     let mut value = old.map(|it| it.value.clone()).unwrap_or_default();
-    if kind == Kind::Config && !value.iter().any(|(name, _)| name == LEVEL) {
-        // Karapace requires the field. It takes null as "inherit" in a subject's config, but not in the global one.
-        json::set(&mut value, LEVEL, if scope.is_empty() { string(view.state.level("")) } else { Json::Null });
+    for (name, change) in changes {
+        json::set(&mut value, &name, change);
     }
-    for (name, change) in &changes {
-        json::set(&mut value, if name == "compatibility" { LEVEL } else { name.as_str() }, change.clone());
-    }
+    value.retain(|(_, value)| *value != Json::Null);
+    let shown = value.iter().filter(|(name, _)| name != "subject");
+    let response = object(shown.map(|(name, it)| (if name == LEVEL { "compatibility" } else { name }, it.clone())));
 
+    if kind == Kind::Config && find(&value, LEVEL).is_none() {
+        // Karapace requires the field. It takes null as "inherit" in a subject's config, but not in the global one.
+        let fallback = describe(view, kind, GLOBAL_SCOPE, Fields::Own).get(LEVEL).cloned();
+        value.insert(0, (LEVEL.to_owned(), fallback.filter(|_| scope.is_empty()).unwrap_or(Json::Null)));
+    }
     let key = old.and_then(|it| it.keys.last().cloned()).unwrap_or_else(|| record::setting_key(kind, scope));
-    let response = Json::Object(changes);
-    let summary = format!("set {} to {response}", name(kind, scope));
     Ok(Decision { records: vec![(key, Some(record::bytes(&Json::Object(value))))], response, summary })
 }
 
@@ -54,58 +77,82 @@ pub(super) fn unset(view: &View<'_>, kind: Kind, scope: &str) -> Result<Decision
     if kind == Kind::Config {
         require_writable(view, scope)?;
     }
-    let records = tombstones(view, kind, scope);
-    if records.is_empty() && !scope.is_empty() {
+    let mut records = tombstones(view, kind, scope);
+    let mut summary = format!("deleted {}", name(kind, scope));
+    if kind == Kind::Mode && view.query.flag("recursive") && !is_subject(scope) {
+        // The order is fixed, so that a repeated decision has the same records.
+        let subjects = view.state.scopes(kind).filter(|it| is_subject(it) && subject::has_prefix(it, scope));
+        for subject in BTreeSet::from_iter(subjects) {
+            authorize(view, subject)?;
+            records.extend(tombstones(view, kind, subject));
+        }
+        summary += " and the modes of its subjects";
+    } else if records.is_empty() && !has_default(scope) {
         return Err(Error::subject_not_found(scope));
     }
-    Ok(Decision { records, response: effective(view, kind, scope), summary: format!("deleted {}", name(kind, scope)) })
+    Ok(Decision { records, response: describe(view, kind, scope, Fields::Own), summary })
 }
 
 pub(super) fn tombstones(view: &View<'_>, kind: Kind, scope: &str) -> Vec<Record> {
     view.state.setting(kind, scope).into_iter().flat_map(|it| &it.keys).map(|key| (key.clone(), None)).collect()
 }
 
-fn effective(view: &View<'_>, kind: Kind, scope: &str) -> Json {
+fn describe(view: &View<'_>, kind: Kind, scope: &str, fields: Fields) -> Json {
     if kind == Kind::Mode {
-        return object([("mode", string(view.state.mode(scope)))]);
+        let own = view.state.setting(kind, scope).and_then(|it| find(&it.value, "mode")?.as_str());
+        let mode = match own {
+            _ if scope == GLOBAL_SCOPE => own.unwrap_or("READWRITE"),
+            Some(own) if fields == Fields::Own => own,
+            _ => view.state.mode(scope),
+        };
+        return object([("mode", string(mode))]);
     }
+
     let context = subject::qualify(subject::context(scope), "");
-    let mut config = json::members([(LEVEL, string(view.state.level(scope)))]);
-    for setting in
-        [subject::GLOBAL_SCOPE, "", context.as_str(), scope].into_iter().filter_map(|it| view.state.setting(kind, it))
-    {
-        for (name, value) in setting.value.iter().filter(|(name, value)| name != "subject" && *value != Json::Null) {
-            json::set(&mut config, name, value.clone());
+    let layers = [GLOBAL_SCOPE, "", context.as_str(), scope];
+    let mut config = json::members([(LEVEL, string("BACKWARD"))]);
+    for layer in layers.into_iter().filter(|it| scope != GLOBAL_SCOPE || *it == scope) {
+        let is_shown = |name: &str| layer == scope || name == LEVEL || (fields == Fields::Inherited && name != "alias");
+        for (name, value) in view.state.setting(kind, layer).into_iter().flat_map(|it| &it.value) {
+            if name != "subject" && *value != Json::Null && is_shown(name) {
+                json::set(&mut config, name, value.clone());
+            }
         }
     }
+    // Terraform sends an empty string for a field that is not set.
+    config.retain(|(_, value)| value.as_str() != Some(""));
     Json::Object(config)
 }
 
+/// The fields under their stored names.
 fn config_changes(view: &View<'_>, scope: &str, fields: &Members) -> Result<Members> {
     require_writable(view, scope)?;
     let mut changes = Vec::new();
-    for (name, value) in fields.iter().filter(|(_, value)| *value != Json::Null) {
-        let (name, value) = match (name.as_str(), value) {
-            ("compatibility" | LEVEL, _) => {
-                ("compatibility", choice(value, LEVELS, Code::InvalidCompatibility, "compatibility level")?)
+    for (name, value) in fields {
+        let name = name.as_str();
+        let invalid = |expected: &str| Code::BadRequest.with(format!("`{name}` must be {expected}, or null."));
+        let value = match (name, value) {
+            ("compatibility" | "compatibilityPolicy", Json::Null) => Json::Null,
+            ("compatibility" | LEVEL, _) if *value != Json::Null => {
+                choice(value, LEVELS, Code::InvalidCompatibility, "compatibility level")?
             }
-            ("compatibilityPolicy", _) => {
-                (name.as_str(), choice(value, &["STRICT", "LENIENT"], Code::InvalidCompatibility, "policy")?)
+            ("compatibilityPolicy", _) => choice(value, &["STRICT", "LENIENT"], Code::InvalidCompatibility, "policy")?,
+            ("alias", Json::String(alias)) if !alias.is_empty() => {
+                view.authorize(Action::Read, &subject::checked(subject::context(scope), alias)?)?;
+                value.clone()
             }
-            ("alias", Json::String(alias)) => {
-                if !alias.is_empty() {
-                    view.authorize(Action::Read, &subject::checked(subject::context(scope), alias)?)?;
-                }
-                ("alias", value.clone())
+            (_, Json::Null | Json::Bool(_)) if FLAGS.contains(&name) => value.clone(),
+            (_, Json::Null | Json::String(_)) if TEXTS.contains(&name) => value.clone(),
+            (_, Json::Null | Json::Object(_)) if OBJECTS.contains(&name) => value.clone(),
+            _ if FLAGS.contains(&name) => {
+                let flag = value.as_str().and_then(|it| it.to_ascii_lowercase().parse().ok());
+                Json::Bool(flag.ok_or_else(|| invalid("true or false"))?)
             }
-            ("normalize" | "validateFields" | "validateRules", Json::Bool(_))
-            | ("compatibilityGroup", Json::String(_))
-            | ("defaultMetadata" | "overrideMetadata" | "defaultRuleSet" | "overrideRuleSet", Json::Object(_)) => {
-                (name.as_str(), value.clone())
-            }
+            _ if TEXTS.contains(&name) => return Err(invalid("a string")),
+            _ if OBJECTS.contains(&name) => return Err(invalid("an object")),
             _ => continue,
         };
-        json::set(&mut changes, name, value);
+        json::set(&mut changes, if name == "compatibility" { LEVEL } else { name }, value);
     }
     if changes.is_empty() {
         let message = "Invalid compatibility level: the body has no `compatibility`, and no other valid setting.";
@@ -138,6 +185,11 @@ fn choice(value: &Json, choices: &[&str], code: Code, what: &str) -> Result<Json
 
 fn authorize(view: &View<'_>, scope: &str) -> Result<()> {
     if is_subject(scope) { view.authorize(Action::Configure, scope) } else { view.authorize_cluster() }
+}
+
+/// Whether the scope has a setting even if none is stored.
+fn has_default(scope: &str) -> bool {
+    scope.is_empty() || scope == GLOBAL_SCOPE
 }
 
 fn is_subject(scope: &str) -> bool {

@@ -1,7 +1,9 @@
 //! Registries on an in-memory topic that can lose responses, delay appends, compact and lose its tail.
 
+mod access;
 mod api;
 mod port;
+mod rest;
 mod simulation;
 mod topic;
 
@@ -199,6 +201,10 @@ impl Host for Cluster {
         let user = caller.principal.as_str();
         user == "admin"
             || matches!(permission, Permission::DescribeTopic(it) | Permission::WriteTopic(it) if it == user)
+    }
+
+    fn cluster_id(&self) -> Option<String> {
+        (!self.world().is_down).then(|| "cluster".to_owned())
     }
 
     fn read_only(&self) -> Option<ReadOnly> {

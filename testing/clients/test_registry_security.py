@@ -68,6 +68,11 @@ def test_a_request_needs_tls_and_a_users_password(node):
         Api(node.url).get("/subjects")
 
 
+def test_the_registry_names_its_cluster(node):
+    cluster_id = node.api("stranger").get("/v1/metadata/id")["scope"]["clusters"]["kafka-cluster"]
+    assert cluster_id.encode() in node.admin("kafka-cluster", "cluster-id").out
+
+
 def test_a_changed_password_ends_the_cached_login(node):
     assert node.api("leaver").call("GET", "/subjects")[0] == 200
     node.admin("kafka-configs", "--alter", "--user", "leaver", "--add-config", "SCRAM-SHA-256=[password=s3cret-new]")
@@ -75,13 +80,12 @@ def test_a_changed_password_ends_the_cached_login(node):
     assert node.api("leaver", "s3cret-new").call("GET", "/subjects")[0] == 200
 
 
-def test_serializers_need_the_acls_of_the_topic_and_of_its_references(node):
+def test_a_reference_needs_an_acl_to_be_registered_and_none_to_be_read(node):
     with pytest.raises(SchemaRegistryError, match=r"shop\.Customer") as raised:
         serialize(node.url, "AVRO", "orders", **node.serializer("writer"))
     assert raised.value.http_status_code == 403
 
     node.admin("acls", "allow", "writer", "producer", "--topic", "shop.Customer")
-    node.admin("acls", "allow", "reader", "consumer", "--topic", "shop.Customer", "--group", "*")
     written = serialize(node.url, "AVRO", "orders", **node.serializer("writer"))
     assert deserialize(node.url, "AVRO", "orders", **written, **node.serializer("reader")) == ORDER
 
@@ -89,6 +93,32 @@ def test_serializers_need_the_acls_of_the_topic_and_of_its_references(node):
     node.admin("topics", "create", "orders", *(f"--config={key}={it}" for key, it in VALIDATED.items()))
     client = node.client | node.login("writer") | {"ssl.ca.location": node.ca}
     assert (send(client, "orders", [written]), len(send(client, "orders", [{"value": framed(999)}]))) == ([], 1)
+
+
+def test_a_reader_reads_exactly_the_versions_that_its_schemas_depend_on(node):
+    def references(name, version=1):
+        return [{"name": f"shop.{name}", "subject": name, "version": version}]
+
+    admin, reader, writer = map(node.api, ("admin", "reader", "writer"))
+    currency = admin.register("Currency", record("Currency", code="string"))
+    unreleased = admin.register("Currency", record("Currency"))
+    admin.register("Money", record("Money", currency="shop.Currency"), references=references("Currency"))
+    price = record("Price", amount="shop.Money")
+    assert writer.try_register("orders.prices-value", price, references=references("Money"))[0] == 403
+    assert reader.call("GET", f"/schemas/ids/{currency}")[0] == 403
+
+    admin.register("orders.prices-value", price, references=references("Money"))
+    # Avro's encoding of a price in euros.
+    value = framed(reader.get("/subjects/orders.prices-value/versions/1")["id"], b"\x06EUR")
+    assert deserialize(node.url, "AVRO", "orders.prices", value, None, **node.serializer("reader")) == {"amount": {"currency": {"code": "EUR"}}}
+    assert reader.schema(currency)["name"] == "Currency"
+    assert node.api("stranger").call("GET", "/subjects/Money/versions/1")[0] == 403
+    for path in (f"/schemas/ids/{unreleased}", "/subjects/Currency/versions/2", "/subjects/Currency/versions/latest"):
+        assert reader.call("GET", path)[0] == 403, path
+
+    fee = record("Fee", currency="shop.Currency")
+    statuses = [writer.try_register("orders.fees-value", fee, references=references("Currency", it))[0] for it in (2, -1, 1)]
+    assert statuses == [403, 403, 200]
 
 
 def test_each_operation_needs_its_permission(node):

@@ -198,10 +198,17 @@ impl Client {
     /// Checks a schema against the versions that the subject's compatibility level covers.
     pub fn check(&self, subject: &str, definition: &Definition) -> Result<Verdict, Error> {
         let path = format!("/compatibility/subjects/{}/versions?verbose=true", escape(subject));
-        self.read("POST", &path, Some(&definition.to_json()), |it| {
+        let verdict = self.read("POST", &path, Some(&definition.to_json()), |it| {
             let messages = strings(&it["messages"]).unwrap_or_default();
             Some(Verdict { is_compatible: it["is_compatible"].as_bool()?, messages })
-        })
+        })?;
+        // A verbose check reports an invalid schema as an incompatible one.
+        match verdict.messages.as_slice() {
+            [message] if message.starts_with("Invalid schema") => {
+                Err(Error::Rejected { status: 422, code: 42201, message: message.clone() })
+            }
+            _ => Ok(verdict),
+        }
     }
 
     /// Fetches a schema's references, and parses it. Also returns the size of all texts.

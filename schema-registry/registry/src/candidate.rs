@@ -10,7 +10,7 @@ use crate::json::Json;
 use crate::parser::Parsed;
 use crate::record::{Content, Kind, Version};
 use crate::view::View;
-use crate::{metadata, subject};
+use crate::{subject, version_property};
 use schemas::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX};
 use schemas::{Policy, Strictness};
 use std::sync::Arc;
@@ -85,11 +85,12 @@ impl<'a> Candidate<'a> {
 
     /// Metadata and rules that the request leaves out match any.
     fn has_attributes_of(&self, stored: &Content) -> bool {
-        let Content { format, references, .. } = &self.content;
+        let Content { format, references, metadata, rule_set, .. } = &self.content;
         *format == stored.format
             && references.len() == stored.references.len()
             && references.iter().all(|it| stored.references.contains(it))
-            && metadata::matches(&self.content, stored)
+            && (metadata.is_none() || *metadata == version_property::metadata_for(&self.content, stored))
+            && (rule_set.is_none() || *rule_set == stored.rule_set)
     }
 
     fn is_equivalent(&self, version: &Version) -> bool {

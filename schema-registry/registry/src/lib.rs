@@ -15,7 +15,6 @@ mod kafka;
 mod limits;
 mod list;
 mod log;
-mod metadata;
 mod parser;
 mod read;
 mod record;
@@ -26,6 +25,7 @@ mod status;
 mod store;
 mod subject;
 mod table;
+mod version_property;
 mod view;
 mod write;
 

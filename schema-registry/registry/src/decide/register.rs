@@ -7,7 +7,7 @@ use crate::json::Json;
 use crate::record::{Content, Kind, Version};
 use crate::request::{Selector, Submission};
 use crate::view::View;
-use crate::{metadata, subject};
+use crate::{subject, version_property};
 use std::collections::{BTreeMap, HashMap};
 
 pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) -> Result<Decision> {
@@ -59,9 +59,8 @@ pub(super) fn decide(view: &View<'_>, subject: &str, submission: &Submission) ->
         }
         (false, None) => {
             inherit(view, subject, &mut candidate.content);
-            if submission.version.is_some() || metadata::has_version(&candidate.content) {
-                let own = candidate.content.metadata.take().unwrap_or(Json::Null);
-                candidate.content.metadata = Some(merge(own, metadata::of_version(number)));
+            if submission.version.is_some() || version_property::is_set(&candidate.content) {
+                version_property::set(&mut candidate.content, number);
             }
             candidate.validate()?;
             require_compatible(view, subject, &candidate)?;

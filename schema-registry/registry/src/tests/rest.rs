@@ -54,18 +54,16 @@ fn version_minus_one_makes_an_old_schema_the_newest() {
 }
 
 #[test]
-fn metadata_matches_in_any_spelling_and_without_its_version() {
-    let body = |metadata: &str| json!({ "schema": "\"int\"", "metadata": metadata.parse::<Value>().unwrap() });
-    let sent = body(r#"{"properties":{"owner":"x"},"sensitive":["b","a"],"tags":{}}"#);
-    let versioned = |number: i32| {
-        body(&format!(r#"{{"properties":{{"owner":"x","confluent:version":"{number}"}},"sensitive":["a","b"]}}"#))
-    };
+fn metadata_matches_without_its_version() {
+    let body = |properties: Value| json!({ "schema": "\"int\"", "metadata": { "properties": properties } });
+    let numbered = |number: &str| body(json!({ "confluent:version": number }));
     run(&[
-        ("POST /subjects/s/versions", with(sent.clone(), "version", json!(-1)), id(1)),
-        ("POST /subjects/s/versions", sent, id(1)),
-        ("POST /subjects/s", versioned(1), id(1)),
-        ("POST /subjects/s", body(r#"{"properties":{"owner":"y"},"sensitive":["a","b"]}"#), Err(40403)),
-        ("POST /subjects/s/versions", versioned(2), Ok(json!({ "id": 2, "version": 2 }))),
+        ("POST /subjects/s/versions", with(body(json!({ "owner": "x" })), "version", json!(-1)), id(1)),
+        ("POST /subjects/s/versions", body(json!({ "owner": "x" })), id(1)),
+        ("POST /subjects/s", body(json!({ "owner": "y" })), Err(40403)),
+        ("POST /subjects/t/versions", numbered("1"), id(2)),
+        ("POST /subjects/t/versions", numbered("2"), Ok(json!({ "id": 3, "version": 2 }))),
+        ("POST /subjects/t", numbered("1"), id(2)),
     ]);
 }
 

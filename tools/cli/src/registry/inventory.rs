@@ -54,9 +54,15 @@ fn subjects(client: &Client) -> Result<BTreeSet<String>, Error> {
     Ok(names.filter_map(Value::as_str).map(|name| qualify("", name)).collect())
 }
 
-/// The config that a scope has itself, in the form that PUT takes. Empty if it has none.
+/// The config of a scope, in the form that PUT takes. Empty if it has none of its own.
+///
+/// It includes the inherited fields, because in Confluent's registry a config inherits none.
 pub(super) fn config(client: &Client, scope: &str) -> Result<Map<String, Value>, Error> {
-    let Some(Value::Object(mut fields)) = found(client.call("GET", &setting_path("config", scope), None))? else {
+    let path = setting_path("config", scope);
+    if found(client.call("GET", &path, None))?.is_none() {
+        return Ok(Map::new());
+    }
+    let Value::Object(mut fields) = client.call("GET", &format!("{path}?defaultToGlobal=true"), None)? else {
         return Ok(Map::new());
     };
     fields.retain(|_, value| !value.is_null());

@@ -49,7 +49,7 @@ impl<F: Fn(&str) -> bool> Restricted<F> {
         }
 
         let references = document["references"].as_array().map(Vec::as_slice).unwrap_or_default();
-        let referrers = match path.split('/').collect::<Vec<&str>>().as_slice() {
+        let mut referrers = match path.split('/').collect::<Vec<&str>>().as_slice() {
             _ if references.is_empty() => Vec::new(),
             ["", "schemas", "ids", id] => self.subjects_of_id(id, query)?,
             ["", "schemas", "guids", guid] => self.subjects_of_guid(guid)?,
@@ -59,6 +59,10 @@ impl<F: Fn(&str) -> bool> Restricted<F> {
             }
             _ => Vec::new(),
         };
+        // The default context has two spellings.
+        if referrers.iter().any(|it| context(it).is_empty()) {
+            referrers.push(":.:".to_owned());
+        }
         for reference in references {
             let (Some(subject), Some(version)) = (reference["subject"].as_str(), reference["version"].as_i64()) else {
                 continue;
@@ -183,6 +187,8 @@ mod tests {
             ("/schemas/ids/3", true),
             ("/subjects/part/versions/1?deleted=true", true),
             ("/subjects/leaf/versions/1", true),
+            ("/subjects/%3A.%3Aleaf/versions/1", true),
+            ("/subjects/%3A.eu%3Aleaf/versions/1", false),
             ("/subjects/part/versions/2", false),
             ("/subjects/alias/versions/1", false),
         ] {

@@ -47,6 +47,9 @@ fn check_distinguishes_a_verdict_from_an_outage() {
     assert_eq!(outcome.unwrap_err().exit, Exit::Failed);
     assert_eq!(out, "The schema is not compatible with s.\n  give `id` a default\n");
 
+    let (outcome, out) = check("{}", json!({"is_compatible": false, "messages": ["Invalid schema: no type"]}));
+    assert!(outcome.unwrap_err().message.contains("no type") && out.is_empty());
+
     for response in [Value::Null, json!({"error_code": 50001})] {
         let failure = check("{}", response).0.unwrap_err();
         assert_eq!(failure.exit, Exit::Unreachable);

@@ -3,6 +3,7 @@
 //! The pure core is `record`, `state`, `request`, `read` and `decide`. `store` and `write` connect it to the topic through `log`, and
 //! [`Registry`] to its callers. The crate is internal to Ringlog, and its interface can change in any release.
 
+mod access;
 mod candidate;
 mod decide;
 mod error;
@@ -12,6 +13,7 @@ mod ids;
 mod json;
 mod kafka;
 mod limits;
+mod list;
 mod log;
 mod parser;
 mod read;
@@ -23,6 +25,7 @@ mod status;
 mod store;
 mod subject;
 mod table;
+mod version_property;
 mod view;
 mod write;
 

@@ -20,7 +20,8 @@ pub(crate) const PRODUCER_RETRY_ENTRY_BYTES: usize = 96;
 /// The estimated memory of an aborted transaction, including its list's spare capacity, in bytes.
 pub(crate) const ABORTED_BYTES: usize = 64;
 
-/// A partition with at most this many aborted transactions accepts new transactions even under memory pressure.
+/// A partition with at most this many aborted transactions accepts new transactions even when the memory limit for
+/// producer state is reached.
 pub(crate) const FEW_ABORTED_MAX: usize = 256;
 
 /// Under memory pressure, a producer counts as idle after this many milliseconds. It is the longest default delivery
@@ -54,7 +55,8 @@ pub const UNVERIFIED_BATCHES_MAX: usize = 4 * PRODUCER_BATCHES_MAX;
 /// covers those in flight after it, on the producer's current connection and on one that it has closed.
 pub(crate) const OVERTAKING_BATCHES_MAX: usize = 2 * PRODUCER_BATCHES_MAX;
 
-/// Batches for unknown partitions that a shard remembers: about 6 MB. Further ones can be overtaken, as in Kafka.
+/// The most producer batches for not yet known partitions that a shard remembers, so that a later batch cannot overtake
+/// them: about 6 MB. Further batches can be overtaken, as in Kafka.
 pub(crate) const EARLY_BATCHES_MAX: usize = 65_536;
 
 /// How long each such batch is remembered, in milliseconds: Kafka's default `request.timeout.ms`, after which a client
@@ -97,7 +99,8 @@ pub(crate) const SPARE_PRODUCES_MAX: usize = 2048;
 /// results take as much memory again.
 pub(crate) const SPARE_PRODUCE_BYTES_MAX: usize = 2 << 10;
 
-/// Memory that a shard's response buffer keeps between turns: enough for thousands of Produce responses.
+/// Memory that a shard's response buffer keeps between iterations of the event loop: enough for thousands of Produce
+/// responses.
 pub(crate) const SPARE_RESPONSE_BYTES_MAX: usize = 256 << 10;
 
 /// A response counts against `responses.bytes.max` if it has more encoded bytes than this, without its records.
@@ -132,7 +135,8 @@ pub(crate) const SESSION_PARTITION_BYTES: usize = 768;
 /// The estimated memory of a fetch session without partitions, in bytes: the first nodes of its maps.
 pub(crate) const SESSION_BYTES: usize = 4 << 10;
 
-/// The sessions of followers and observers may take `fetch.sessions.bytes.max` divided by this, on top of it.
+/// The fetch sessions of followers and of other regions may use `fetch.sessions.bytes.max` divided by this, in addition
+/// to that limit.
 pub(crate) const PRIVILEGED_SESSIONS_DIVISOR: usize = 4;
 
 /// The sessions of followers and observers may also hold this many entries per replica of the shard: for two followers
@@ -143,8 +147,9 @@ pub(crate) const PRIVILEGED_SESSIONS_PER_REPLICA: usize = 4;
 /// partition costs about as much as that many reads.
 pub(crate) const EMPTY_FETCHES_MAX: u8 = 3;
 
-/// A follower's fetch reads its parked partitions again if none has done so for this many milliseconds. Their high watermarks reach
-/// the follower later, and their last fetch times are older, by at most this plus `replica.fetch.wait.max.ms`.
+/// A *parked* partition is one that a follower's fetch session skips while it has no new records. A fetch reads the
+/// parked partitions again if no fetch has done so for this many milliseconds. Their high watermarks reach the follower
+/// later, and their last fetch times are older, by at most this plus `replica.fetch.wait.max.ms`.
 pub(crate) const PARKED_MS_MAX: u64 = 100;
 
 /// Shortest interval between two heartbeats for a follower's idle partitions, in milliseconds. Its lag is overstated by at most this.
@@ -200,27 +205,31 @@ pub const FETCH_BACKOFF_MS_MIN: u64 = 5;
 pub const KAFKA_LONG_POLL_AFTER_MS: u64 = 50;
 /// The most fetches that a follower pipelines on one connection to a Ringlog leader, while records keep arriving.
 pub const FETCHES_IN_FLIGHT: usize = 4;
-/// The most one-way acknowledgements between two fetch responses. Each counts as a request in flight until the fetches ahead of it
-/// have completed, and the leader stops reading a connection that has 256.
+/// The most one-way acknowledgements, which report a follower's flushed offsets and get no response, between two fetch
+/// responses. Each counts as a request in flight until the fetches ahead of it have completed, and the leader stops
+/// reading a connection that has 256.
 pub(crate) const ONE_WAY_ACKS_MAX: u8 = 32;
 /// A leader closes a connection that sends more one-way acknowledgements between two fetches.
 pub(crate) const ONE_WAY_ACKS_ACCEPTED_MAX: u16 = 256;
-// Each response that is still on its way, including the spare fetch's, renews the follower's budget.
+// Each fetch response that is still in transit, including that of the spare fetch, allows the follower another
+// `ONE_WAY_ACKS_MAX` acknowledgements.
 const _: () = assert!((FETCHES_IN_FLIGHT + 2) * ONE_WAY_ACKS_MAX as usize <= ONE_WAY_ACKS_ACCEPTED_MAX as usize);
 /// After a fetch response with more bytes of records, a follower acknowledges on another connection, because a leader stops reading
 /// one that has a backlog of responses.
 pub(crate) const ONE_WAY_ACK_RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// The most fetches that a bulk queue of a follower region has in flight.
+/// The most fetches in flight of a *bulk queue*, which replicates high-traffic partitions from another region.
 pub const BULK_FETCHES_IN_FLIGHT_MAX: usize = 96;
-/// The window of a bulk queue before any response has arrived, in bytes.
+/// The *window* of a bulk queue, which is the total size of its fetches in flight, before any response has arrived, in
+/// bytes.
 pub const BULK_WINDOW_BYTES_INITIAL: i32 = 128 << 10;
 /// The smallest byte limit of a bulk fetch: two of a producer's default batches.
 pub(crate) const BULK_FETCH_BYTES_MIN: usize = 32 << 10;
 /// The largest byte limit of a bulk fetch. A full window is then 48 MiB, which covers four round trips of 100 ms at 1
 /// Gbit/s.
 pub(crate) const BULK_FETCH_BYTES_MAX: usize = 512 << 10;
-/// Round trips that a window covers. One fills the link, and the others keep it full while a lost packet blocks the stream.
+/// The number of round trips for which a window has data. One round trip's worth fills the link, and the rest keeps the
+/// link full while a lost packet blocks the stream.
 pub(crate) const HORIZON_ROUND_TRIPS: u64 = 4;
 /// The shortest time that a window covers, in milliseconds. On a low-latency link it covers disk reads and scheduling
 /// delays instead.
@@ -228,7 +237,7 @@ pub(crate) const HORIZON_MS_MIN: u64 = 100;
 /// The longest time that a window covers, in milliseconds: enough for a satellite link.
 pub(crate) const HORIZON_MS_MAX: u64 = 3_000;
 /// The fetches in flight of the quiet queue, which replicates low-traffic partitions between regions. Each response
-/// consumes one, and a record that finds none waits up to a round trip.
+/// uses up one fetch, and a record that finds no fetch waiting at the leader is delayed by up to a round trip.
 pub(crate) const QUIET_IN_FLIGHT: usize = 12;
 /// The period over which a follower region compares its partitions' traffic.
 pub(crate) const WAN_REVIEW_MS: u64 = 2_000;
@@ -236,7 +245,8 @@ pub(crate) const WAN_REVIEW_MS: u64 = 2_000;
 pub(crate) const QUIET_BYTES: usize = 32 << 10;
 /// On a faster link, the allowance is the bulk queues' traffic divided by this.
 pub(crate) const QUIET_SHARE: usize = 16;
-/// Bytes that a shard of the primary reads to find the quiet partitions among 2,000 backlogged ones. Any others go to bulk queues.
+/// Bytes that a shard of the primary region reads to find the low-traffic partitions among 2,000 with a backlog. The
+/// remaining partitions go to bulk queues.
 pub(crate) const QUIET_READ_BYTES_MAX: usize = 64 << 20;
 
 /// The backoff after a failed request to the controller, in milliseconds.
@@ -266,5 +276,6 @@ pub const GUESSES_FREE: u32 = 10;
 pub const GUESS_DELAY_MS: u64 = 5_000;
 
 /// The longest throttle time of one request, in milliseconds. It is less than half of a client's `request.timeout.ms`,
-/// against which older clients count it. Any remaining debt throttles the next request.
+/// because older clients count the throttle time against that timeout. Any remaining excess over the quota throttles
+/// the next request.
 pub const THROTTLE_MS_MAX: u64 = 14_000;

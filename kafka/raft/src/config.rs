@@ -20,7 +20,7 @@ pub struct Config {
     pub bootstrap_servers: Vec<Address>,
     /// `controller.quorum.auto.join.enable`: an observer adds itself to the voters, replacing an entry with its id.
     pub auto_join: bool,
-    /// Whether bootstrapping the quorum requires all voters.
+    /// Whether a new cluster's first election, which "founds" the quorum, must be unanimous.
     ///
     /// With an empty log, this node needs the votes of all voters. This setting is meant for voters that format their
     /// own disks, because a majority that had lost its disks would otherwise bootstrap a second quorum.

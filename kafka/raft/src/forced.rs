@@ -9,7 +9,7 @@ use protocol::batch::BatchView;
 /// The epoch increment of a forced recovery. Other survivors may know later epochs than this replica, and they must
 /// follow it rather than depose it.
 pub(crate) const FORCED_RECOVERY_EPOCH_INCREMENT: i32 = 1_000;
-/// `kraft.version` and the voters.
+/// The number of records that a forced recovery appends: a KRaftVersion record and a Voters record.
 const FORCED_RECORDS: i64 = 2;
 
 /// Returns the operations, in order, that make `voters` the voter set of a replica whose log ends at `log_end`, and the
@@ -37,8 +37,8 @@ pub fn is_forced(first: &BatchView<'_>) -> bool {
         && Controls::read(first).is_ok_and(|it| it.kraft_version.is_some() && it.voters.is_some())
 }
 
-/// Whether only calls of [`force_voters`] have changed `state` since one of them began `epoch`. A repeated call saves a
-/// higher epoch before it appends anything.
+/// Whether `state` has been changed only by [`force_voters`], and not by an election, since the call that began
+/// `epoch`. A repeated call of `force_voters` saves a higher epoch before it appends anything.
 pub fn is_forced_state(state: &QuorumState, epoch: i32) -> bool {
     let is_repeated = state.leader_id.is_none()
         && state.voted.is_none()

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::clock::Clock;
 use crate::voters::Address;
 
-/// Identifies an outbound request. Each state machine counts from 1, so the host must never pass it a response to a
-/// request of an earlier state machine.
+/// Identifies an outbound request. Each `Quorum` numbers its requests from 1, so the host must never pass a new
+/// `Quorum` the response to a request of an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
@@ -29,7 +29,7 @@ pub(crate) enum RequestKind {
     Vote(i32),
     BeginEpoch(i32),
     EndEpoch(i32),
-    /// ApiVersions, to check that a voter is reachable at its new address.
+    /// ApiVersions, which a leader sends during a voter change to check that a voter is reachable at its new address.
     ApiVersions,
     /// A change to this node's own entry in the voter set.
     UpdateLocalVoter,

@@ -10,7 +10,8 @@ use crate::limits::BATCH_BYTES_MAX;
 use crate::snapshot::Snapshot;
 use crate::voters::{VoterSet, VotersError};
 
-/// The end of a log, batch or snapshot, and also a snapshot's id. Of two logs, the greater is more up to date.
+/// The end of a log, batch or snapshot, and also a snapshot's id. Of two logs, the one with the greater end is more up
+/// to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetAndEpoch {
     /// The epoch of the last record; 0 if there is none.

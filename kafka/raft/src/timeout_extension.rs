@@ -1,8 +1,8 @@
-//! The time by which timeouts are extended while disks are slow. On healthy disks it is zero.
+//! The time by which timeouts are extended while disks are slow. On healthy disks the extension is zero.
 //!
 //! Every step of an election waits for a flush, here or on a peer. Peers do not report their latency, so a replica uses
-//! its own disk as the estimate. If only the others are slow, its candidacies keep failing, and it extends its timeouts
-//! by an exponential backoff instead.
+//! its own disk as the estimate. If only the peers' disks are slow, the replica's candidacies keep failing, and the
+//! replica extends its timeouts by an exponential backoff instead.
 
 /// The disk latency that the configured timeouts already allow for.
 const TOLERATED_DISK_LATENCY_MS: u64 = 100;
@@ -80,8 +80,8 @@ impl TimeoutExtension {
         let (ms, known_ms) =
             (ms.saturating_mul(2).min(EXTENSION_MS_MAX / DISK_OPS_PER_ELECTION), self.latency.at(now_ms));
 
-        // While the disk is slow enough to explain a long operation, the peers may be in the middle of the same one, so
-        // the estimate then decays slowly.
+        // If the measurement is slow enough to explain an earlier long operation, such as a segment roll, the peers may
+        // still be executing that operation. The estimate then decays slowly, in the second branch.
         if ms >= known_ms || ms <= TOLERATED_DISK_LATENCY_MS.max(known_ms / SEGMENT_OP_LATENCY_FACTOR) {
             self.latency = Recent { ms: ms.max(known_ms / 2), recorded_ms: now_ms };
         } else if now_ms >= self.latency.recorded_ms + EXPIRY_MS / 2 {
@@ -98,7 +98,7 @@ impl TimeoutExtension {
     }
 
     /// Records that the quorum has committed a record, which resets the count of candidacies. The backoff stays until
-    /// it expires, because the peers that needed it may still be slow.
+    /// it expires, because the peers for which the backoff was needed may still be slow.
     pub(crate) fn committed(&mut self) {
         self.candidacies = 0;
     }

@@ -8,7 +8,7 @@
 
 use crate::io::ShardId;
 
-/// The group protocols in which a client's heartbeat responses may be held.
+/// The group protocols in which a client tolerates a held heartbeat response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HeartbeatHold {
     /// Never hold a response: the client is unknown, or sends no other request while a heartbeat is in flight.
@@ -16,8 +16,8 @@ pub enum HeartbeatHold {
     None,
     /// The classic protocol: the client sends its next heartbeat on schedule, and other requests at once.
     Classic,
-    /// Both the classic and the consumer protocol: the client sends everything but the next heartbeat at once, even a
-    /// leave.
+    /// Both the classic and the consumer protocol: while a heartbeat is in flight, the client delays only its next
+    /// regular heartbeat, and sends all other requests at once, even the heartbeat that leaves the group.
     Both,
 }
 
@@ -30,7 +30,7 @@ impl HeartbeatHold {
     pub(crate) fn of(software: &str, version: &str) -> HeartbeatHold {
         let mut numbers = version.split(|c: char| !c.is_ascii_digit()).map_while(|number| number.parse::<u32>().ok());
         match (software, numbers.next(), numbers.next()) {
-            // Up to 3.7 a member of the consumer protocol cannot leave while a heartbeat is under way.
+            // Up to version 3.7, a Java member of the consumer protocol cannot leave while a heartbeat is in flight.
             ("apache-kafka-java", Some(3), Some(8..)) | ("apache-kafka-java", Some(4), _) => HeartbeatHold::Both,
             // Older Java clients, and vendor builds such as Confluent's 7.x, whose versions do not map to Kafka's.
             ("apache-kafka-java", ..) => HeartbeatHold::Classic,
@@ -48,12 +48,12 @@ pub enum HoldEndReason {
     Closed,
 }
 
-/// A connection's heartbeat that has no response yet, and may be held.
+/// A connection's heartbeat that has no response yet. The coordinator may be holding that response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OpenHeartbeat {
-    /// The request's sequence number.
+    /// The request's sequence number on its connection.
     pub(crate) seq: u64,
-    /// The shard of its group.
+    /// The shard that coordinates the heartbeat's group.
     pub(crate) owner: ShardId,
 }
 

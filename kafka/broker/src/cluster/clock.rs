@@ -1,5 +1,6 @@
-//! Compares a node's system clock with the controller's [verdicts](crate::controller::clocks) to detect skew. The
-//! consequences of skew are in [`metadata::clock`](crate::metadata::clock).
+//! Detects clock skew on one node. The controller compares the clocks of all nodes, and returns the result, a
+//! [verdict](crate::controller::clocks), in each heartbeat response. The consequences of skew are in
+//! [`metadata::clock`](crate::metadata::clock).
 
 use crate::controller::clocks::{Reading, Verdict};
 use crate::io::Now;
@@ -17,7 +18,8 @@ const UNCONFIRMED_MS: u64 = 30_000;
 /// shards.
 const STEP_MS: u64 = 5_000;
 
-/// Calling order: [`ClockWatch::handle_verdict`] for each verdict, and [`ClockWatch::check_health`] in each turn.
+/// Calling order: [`ClockWatch::handle_verdict`] for each verdict, and [`ClockWatch::check_health`] in each iteration
+/// of the event loop.
 #[derive(Debug, Default)]
 pub(crate) struct ClockWatch {
     health: ClockHealth,
@@ -63,7 +65,8 @@ impl ClockWatch {
         self.verdict.take_if(|(_, until_ms)| *until_ms <= system.mono_ms);
         let mut ahead_ms = self.ahead_ms(system).filter(|ms| ms.unsigned_abs() > CLOCK_TOLERANCE_MS);
         if ahead_ms.is_some() && self.verdict.is_none() {
-            // The monotonic clock may have been paused, as on a suspended machine, and no peer can tell.
+            // The monotonic clock may have been paused, as on a suspended machine, and there is no recent verdict to
+            // check it against.
             (self.health.time, ahead_ms) = (ClusterTime::Unknown, None);
         }
 
@@ -91,8 +94,8 @@ impl ClockWatch {
         }
     }
 
-    /// The clock reading for the next heartbeat. Without a majority it is unknown whose clock is wrong, so no
-    /// leadership moves.
+    /// The clock reading for the next heartbeat. Without a majority it is unknown which clock is wrong, so the reading
+    /// reports no skew, and the controller moves no partition leaders.
     pub(crate) fn reading(&self, system: Now) -> Reading {
         let has_clock_skew = self.health.is_skewed
             && matches!(self.verdict, Some((Verdict::Agreed { .. }, _)))

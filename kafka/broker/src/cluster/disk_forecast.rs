@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 /// The growth rate is the average over this period, which evens out preallocation and the deletion of segments.
 const WINDOW_MS: u64 = 300_000;
-/// The least time between two samples, and so the least that an estimate rests on.
+/// The minimum time between two samples, and so the shortest period from which an estimate is made.
 const SAMPLE_MS: u64 = 5_000;
 
 /// The recent free space of one volume.

@@ -61,7 +61,7 @@ pub(crate) enum ForwardedFor<C> {
     Topics(Option<Request<C>>),
     /// A member of the streams group with this id, for its internal topics.
     StreamsTopics(String, Box<Client>),
-    /// This node, for the users that it was formatted with.
+    /// This node, for the initial SCRAM users that were given when it was formatted.
     FirstUsers,
 }
 
@@ -92,7 +92,7 @@ struct Forward<C> {
 pub(crate) struct Forwards<C> {
     by_id: BTreeMap<u64, Forward<C>>,
     next_id: u64,
-    /// When the first users are sent next; never, once the metadata has had a user.
+    /// When the initial SCRAM users are sent next. `u64::MAX` once the metadata has had a user.
     first_users_ms: u64,
     ended: VecDeque<Ended<C>>,
 }
@@ -183,20 +183,21 @@ impl<C: Chunk> Forwards<C> {
         has_some && image.clients().credentials.is_empty()
     }
 
-    /// Once the metadata has had a user, the first users are never sent again.
+    /// Stops sending the initial SCRAM users once the metadata has had a user.
     pub(crate) fn follow_users(&mut self, image: &MetadataImage) {
         if !self.lacks_bootstrap_users(image) {
             self.first_users_ms = u64::MAX;
         }
     }
 
-    /// The formatted node need not become the controller, so it sends the users in a request, as a client would.
+    /// Sends the initial SCRAM users. The node that was formatted with them may never become the controller, so it
+    /// sends them in a request, as a client would.
     pub(crate) fn send_first_users(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
         if !timer.is_due(self.first_users_ms) {
             return;
         }
         self.first_users_ms = timer.after(ADD_USERS_MS);
-        // A request may name a user once, so each mechanism has its own.
+        // A request may name each user only once, so each SCRAM mechanism gets a separate request.
         for hash in [Hash::Sha256, Hash::Sha512] {
             let users = cx.settings.security.first_users.iter().filter(|(_, salted)| salted.hash == hash);
             let upsertions = users.map(|(name, it)| ScramCredentialUpsertion {
@@ -218,7 +219,8 @@ impl<C: Chunk> Forwards<C> {
     pub(crate) fn drive(&mut self, cx: &mut Context<'_>, applied: i64, timer: &mut Timer) {
         let ended = self.by_id.extract_if(.., |_, forward| match forward.step {
             Step::Sent => false,
-            // A new cordon reaches the controller by heartbeat, and must hold for the next topic that the client creates.
+            // A change of `cordoned.log.dirs` reaches the controller in a heartbeat. Wait for that too, so that the
+            // change applies to the next topic that the client creates.
             Step::Answered(_, version) if version <= applied && !has_unregistered_cordons(cx.image) => true,
             _ => timer.is_due(forward.deadline_ms),
         });
@@ -297,7 +299,8 @@ impl<C: Chunk> Forwards<C> {
             Some(log) if log.error_code == ErrorCode::None.code() && log.high_watermark > 0 => {
                 *version = log.high_watermark
             }
-            // The controller has failed since its response. Its successor has the change too.
+            // The controller has failed since it responded. The change is committed, so request the log end from the
+            // next controller.
             _ => *describe_at_ms = Some(cx.now.mono_ms + CONTROLLER_RETRY_MS),
         }
     }
@@ -339,7 +342,7 @@ fn enveloped(request: &[u8], client: &Client) -> Call {
     })
 }
 
-/// The node's own request. The link writes a new header.
+/// A request of this node itself, which is sent without an Envelope. The connection replaces its header.
 fn direct(request: &[u8], InFlight { key, version, .. }: InFlight) -> Call {
     let mut reader = Reader::new(request);
     let header = RequestHeader::decode(&mut reader);
@@ -355,7 +358,8 @@ fn direct(request: &[u8], InFlight { key, version, .. }: InFlight) -> Call {
 
 /// The response to a [`direct`] request in the shape of an enveloped one, so that both are retried and awaited alike.
 fn as_envelope<C: Chunk>(outcome: &Outcome<C>, request: InFlight) -> Result<EnvelopeResponse<'static>, CallError> {
-    // A former controller gives every item the same error.
+    // A node that is no longer the active controller returns NOT_CONTROLLER for every item, so the first item is
+    // enough.
     let first_code = match request.key {
         ApiKey::CreateTopics => outcome.read(CreateTopicsResponse::decode)?.topics.first().map(|it| it.error_code),
         _ => outcome.read(AlterUserScramCredentialsResponse::decode)?.results.first().map(|it| it.error_code),

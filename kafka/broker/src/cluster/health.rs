@@ -1,7 +1,8 @@
 //! The watchdog that probes a node's log directories.
 //!
-//! Every second the watchdog has each log directory write and flush a few bytes. That finds a failed, full or hanging disk even when
-//! its partitions are idle. The result reaches all shards with the [image](crate::metadata::MetadataImage::health).
+//! Every second the watchdog writes and flushes a few bytes in each log directory. This test write, the *probe*, finds
+//! a failed, full or hanging disk even when its partitions are idle. The result reaches all shards with the
+//! [image](crate::metadata::MetadataImage::health).
 
 use super::disk_forecast::DiskForecast;
 use crate::io::Timer;
@@ -14,7 +15,7 @@ const PROBE_INTERVAL_MS: u64 = 1_000;
 const PROBE_RETRY_MS: u64 = 250;
 /// A directory whose probes have failed for this long is offline until a restart.
 const FAILED_AFTER_MS: u64 = 2_000;
-/// The shortest interval, while a volume fills quickly.
+/// The shortest probe interval, which applies while a volume fills quickly.
 const PROBE_INTERVAL_MS_MIN: u64 = 50;
 /// A disk whose probes take this long is slow.
 const SLOW_MS: u64 = 400;
@@ -26,7 +27,7 @@ const RESERVE_DIVISOR: u64 = 50;
 const RESERVE_BYTES_MAX: u64 = 256 << 20;
 
 impl Volume {
-    /// With less free space, the volume's partitions refuse producers.
+    /// The reserved space. With less free space than this, the volume's partitions reject produce requests.
     #[doc(hidden)]
     pub fn reserve_bytes(&self) -> u64 {
         (self.total_bytes / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX)
@@ -45,7 +46,8 @@ pub enum Probed {
     Inconclusive,
     /// The I/O error.
     Failed(String),
-    /// The directory was unmounted, moved or deleted, with the evidence. Its path may still accept writes.
+    /// The directory was unmounted, moved or deleted, and the text says how that was detected. Its path may still
+    /// accept writes.
     Gone(String),
 }
 
@@ -74,7 +76,7 @@ struct Watched {
     last_free: (u64, u64),
     /// See [`NodeHealth::free_percents`].
     free_percent: Option<u8>,
-    /// Of the space above the reserve.
+    /// Estimates when the free space will have shrunk to the reserve.
     forecast: DiskForecast,
     /// When the current run of failed probes began.
     failing_since_ms: Option<u64>,
@@ -112,7 +114,7 @@ impl Watchdog {
         self.dirs.iter().map(latency_ms).max().unwrap_or(0)
     }
 
-    /// When the first directory will refuse producers, at its recent growth rate.
+    /// The time until the first directory rejects produce requests, at its recent growth rate.
     pub(crate) fn full_in_ms(&self) -> Option<u64> {
         let full_in_ms = |dir: &Watched| match dir.health {
             DirHealth::Full => Some(0),
@@ -152,7 +154,8 @@ impl Watchdog {
         None
     }
 
-    /// Records whether a single node's probe has found its directory, whose logs look corrupt while it is gone.
+    /// In a single-node cluster, records whether the probe has found the directory. While a directory is missing, its
+    /// logs look corrupt, and must not be reported as such.
     pub(crate) fn note_presence(&mut self, id: DirId, result: &Probed) {
         let Some(dir) = self.dirs.get_mut(usize::from(id.0)) else { return };
         match result {
@@ -191,7 +194,8 @@ impl Watchdog {
                     dir.due_ms = now_ms + ms.clamp(PROBE_INTERVAL_MS_MIN, PROBE_INTERVAL_MS);
                 }
 
-                // Twice the reserve ends the state, so that it does not flap.
+                // A full directory counts as healthy again only with twice the reserve free, so that its state does not
+                // flap.
                 volume.usable_bytes < if was_full { 2 * reserve } else { reserve }
             }
             Probed::NoSpace => true,

@@ -1,7 +1,8 @@
-//! Renews the cluster's [history](tiering::history) in the bucket, and reports each result to the controller.
+//! Renews this cluster's claim to its object storage bucket, and reports each result to the controller. The claim is a
+//! sequence of tokens, the cluster's [history](tiering::history), which a copy of the cluster's disks cannot continue.
 //!
-//! It runs on shard 0 of one active broker. Each write is conditional, and the controller ignores an outdated report, so it
-//! does no harm if two brokers briefly take that role.
+//! Renewals run on shard 0 of one active broker, the *keeper*. Each write is conditional, and the controller ignores an
+//! outdated report, so it does no harm if two brokers briefly take that role.
 
 use crate::config::remote::RemoteSettings;
 use crate::controller::bucket_steps::BucketStep;
@@ -15,7 +16,8 @@ use tiering::history::{Renewal, Token, Verdict};
 use tiering::request::Failure;
 use tiering::task::Reply;
 
-/// The interval is that of the uploads, within these bounds. A cluster that restarts on other machines waits for two.
+/// The renewal interval equals the upload interval, within these bounds. A cluster that restarts on other machines
+/// waits for two intervals.
 const INTERVAL_MS_MAX: u64 = 10_000;
 const INTERVAL_MS_MIN: u64 = 500;
 /// The pause after a failed renewal or report.
@@ -33,7 +35,7 @@ pub(crate) struct HistoryKeeper {
     /// The last report.
     report: Option<Sent>,
     is_reporting: bool,
-    /// Since the last renewal that got a verdict.
+    /// Whether a rejection by the bucket has been logged since the last renewal that returned a result.
     has_logged_refusal: bool,
     lacks_history: bool,
     /// The next token, and since when this broker has known it.
@@ -51,7 +53,8 @@ impl HistoryKeeper {
         self.lacks_history = image.lacks_history();
     }
 
-    /// The next request to the bucket. `is_confirmed` says whether this process is known to be no copy.
+    /// The next request to the bucket. `is_confirmed` says whether this process is known not to run on a copy of the
+    /// cluster's disks.
     pub(crate) fn poll_renewal(
         &mut self,
         image: &MetadataImage,
@@ -64,13 +67,15 @@ impl HistoryKeeper {
         let pending = self.pending.filter(|(token, _)| *token == next).unwrap_or((next, timer.now_ms));
         self.pending = Some(pending);
 
-        // The keeper may be the only broker that cannot reach the bucket. The others stand in before a watch can end.
+        // The keeper may be the only broker that cannot reach the bucket. So the other brokers renew in its place after
+        // one and a half intervals, before a copy of the cluster could conclude that the claim was abandoned.
         let is_stand_in = timer.is_due(pending.1 + interval_ms + interval_ms / 2);
         if keeper(image) != Some(image.settings().node_id) && !is_stand_in {
             return None;
         }
 
-        // A broker that has just started waits for the two next tokens.
+        // A broker that has just started is confirmed only after the next two tokens, so those are written without
+        // delay.
         let has_new_token = self.last.is_some_and(|(token, verdict)| token != next && verdict == Verdict::Renewed);
         let is_awaited = !is_confirmed
             || image.brokers().into_iter().any(|id| image.has_bucket(id) && !image.is_broker_confirmed(id));
@@ -87,7 +92,8 @@ impl HistoryKeeper {
 
     pub(crate) fn handle_result(&mut self, result: Result<Reply, Failure>, now_ms: u64) {
         let Some(token) = self.writing.take() else { unreachable!("each renewal has one result") };
-        // Every other request waits for a renewal, and then fails without knowing this reason.
+        // Every other request to the bucket waits for a renewal, and then fails without this reason, so log the reason
+        // here.
         if let Err(Failure::Refused(reason)) = &result
             && !std::mem::replace(&mut self.has_logged_refusal, true)
         {
@@ -144,7 +150,8 @@ fn is_eligible(image: &MetadataImage) -> bool {
     own.is_some_and(|own| [incarnation_id(settings.incarnation), Uuid::ZERO].contains(&own.incarnation_id))
 }
 
-/// A confirmed broker is preferred, because it need not watch the bucket first.
+/// The broker that renews the claim. A confirmed broker is preferred, because an unconfirmed one must first observe the
+/// bucket for a while.
 fn keeper(image: &MetadataImage) -> Option<i32> {
     let brokers = image.brokers().into_iter().filter(|id| image.is_active(*id) && image.has_bucket(*id));
     brokers.min_by_key(|id| !image.is_broker_confirmed(*id))

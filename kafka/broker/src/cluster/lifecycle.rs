@@ -1,7 +1,7 @@
 //! Broker registration, heartbeats and controlled shutdown (KIP-631), as in Kafka's `BrokerLifecycleManager`.
 //!
 //! ```text
-//! metadata read ─► registration ─► it is in the image ─► all shards have their roles ─► unfenced ─► controlled shutdown
+//! metadata caught up ─► registration sent ─► registration applied by all shards ─► unfenced ─► controlled shutdown
 //! ```
 
 use super::health::{DirHealth, NodeHealth};
@@ -27,9 +27,11 @@ use raft::VoterSet;
 /// Milliseconds between heartbeats while the broker waits to be unfenced, for permission to shut down, or for its
 /// cordoned directories to be recorded.
 const FAST_HEARTBEAT_MS: u64 = 20;
-/// How long a controlled shutdown waits for an unresponsive controller, in milliseconds: one election.
+/// How long a controlled shutdown waits for an unresponsive controller, in milliseconds: the time of one controller
+/// election.
 const SHUTDOWN_SILENCE_MS: u64 = 2_000;
-/// How long it waits for a responsive controller, in milliseconds: longer than that takes to fence a dead Kafka broker.
+/// How long a controlled shutdown waits for a responsive controller, in milliseconds. It exceeds the time that the
+/// controller takes to fence a dead Kafka broker.
 const SHUTDOWN_MS_MAX: u64 = 20_000;
 
 /// The broker's registration and heartbeat state. Shard 0 only.
@@ -55,7 +57,8 @@ pub(crate) struct BrokerLifecycle {
     duplicate: Option<(u64, bool)>,
     /// The start and the deadline of a controlled shutdown.
     leaving: Option<(u64, u64)>,
-    /// The controller registers with [`WRONG_PASSWORD`].
+    /// This node has the wrong password for the cluster's encrypted backup, so its ControllerRegistration lists the
+    /// feature [`WRONG_PASSWORD`].
     pub(crate) has_wrong_backup_password: bool,
 }
 
@@ -87,8 +90,8 @@ impl BrokerLifecycle {
         Ok(())
     }
 
-    /// The controller uses a session to decide on failover, so a single node needs none once it is registered and
-    /// unfenced.
+    /// Whether this broker must send heartbeats. The controller uses a broker's session only to decide on failover, so
+    /// a single node needs no session once it is registered and unfenced.
     pub(crate) fn needs_session(&self, image: &MetadataImage) -> bool {
         let id = image.settings().node_id;
         let is_registered = image.broker(id).is_some_and(|own| own.incarnation_id == self.incarnation);
@@ -136,13 +139,17 @@ impl BrokerLifecycle {
         voters: &VoterSet,
     ) -> Call {
         let (settings, broker_id) = (image.settings(), image.settings().node_id);
-        // Where logs are compared, each replica reports whether it may have lost its end, so one topic need not cost all their eligibility.
+        // The previous broker epoch tells the controller that the broker has lost no records (KIP-966). If the
+        // controller elects leaders by comparing logs, each replica reports separately whether it may have lost
+        // records. One topic that does not flush then need not remove all of this broker's replicas from the eligible
+        // leader replicas.
         let previous = if always_compares_logs(image, voters) {
             self.past.last_epoch(image, &cluster.directory_ids)
         } else {
             self.past.vouches_for(image, &cluster.directory_ids)
         };
-        // A directory that failed has left the registration, so one that is not in it may be that disk's empty replacement.
+        // A failed log directory is removed from the registration. So a directory that the registration does not list
+        // may be the empty replacement of that disk, and the broker may have lost records.
         let registered = image.broker(broker_id).map(|last| &last.log_dirs).filter(|all| !all.is_empty());
         let has_new_dir =
             registered.is_some_and(|all| directories(settings, cluster).any(|(_, id)| !all.contains(&id)));
@@ -176,7 +183,8 @@ impl BrokerLifecycle {
             previous_broker_epoch: previous.unwrap_or(-1),
         };
 
-        // A hand-back removes the probe files. It leaves the last broker epoch, or -1 if it had no settings file.
+        // Migrating this node back to Kafka removes the probe files, so their absence does not indicate an old copy.
+        // That migration leaves the last broker epoch in Kafka's clean shutdown file, or -1 if the epoch was not known.
         let last_epoch = image.broker(broker_id).map(|last| last.broker_epoch);
         let generations = match self.past.kafka_epoch {
             Some(epoch) if epoch == -1 || Some(epoch) == last_epoch => {
@@ -193,7 +201,8 @@ impl BrokerLifecycle {
         Call { encode: Box::new(encode), ..Call::of(BrokerRegistrationRequest::default()) }
     }
 
-    /// Whether the log directories have the ids of the last registration, although that process has left no trace in them.
+    /// Whether the log directories are an old copy: they have the directory ids of the broker's last registration, but
+    /// the process that made that registration has never written to them.
     fn is_outdated(&self, image: &MetadataImage, cluster: &ClusterSettings) -> bool {
         let (settings, ids) = (image.settings(), &cluster.directory_ids);
         let Some(last) = image.broker(settings.node_id).filter(|it| image.is_ringlog(it.broker_id)) else {
@@ -203,7 +212,8 @@ impl BrokerLifecycle {
             return false;
         }
 
-        // Only the metadata log's directory has the incarnation ids. If that disk alone is new or old, the others may be current.
+        // Only the metadata log's directory stores the incarnation ids. If that disk alone was replaced or restored,
+        // the other directories may still be current, which their probe files show.
         let found = self.probe_files.found(ids);
         let is_current = |id: &Uuid| found.0.get(id).is_some_and(|it| it.broker_epoch == last.broker_epoch);
         if !last.log_dirs.is_empty() && last.log_dirs.iter().all(is_current) {
@@ -299,7 +309,8 @@ impl BrokerLifecycle {
             current_metadata_offset: applied - 1,
             want_fence: applied == 0 || has_none_left || health.has(DirHealth::Hanging),
             want_shut_down: self.leaving.is_some(),
-            // A registration cannot lose its last directory. Kafka's controller would try again at every heartbeat.
+            // The controller cannot remove the last directory from a registration, and Kafka's controller would retry
+            // that at every heartbeat. So report no offline directories if all have failed.
             offline_log_dirs: if has_none_left { Vec::new() } else { failed },
             cordoned_log_dirs: Some(cordoned.collect()),
         };
@@ -356,7 +367,8 @@ impl BrokerLifecycle {
         self.leaving.is_some_and(|(_, end_ms)| timer.is_due(end_ms))
     }
 
-    /// The registration of this node's controller, unless the metadata has it.
+    /// The ControllerRegistration request, or `None` if this node is not a controller or the metadata already has its
+    /// registration.
     pub(crate) fn controller_registration(&self, image: &MetadataImage, cluster: &ClusterSettings) -> Option<Call> {
         let settings = image.settings();
         let controller_id = cluster.controller.as_ref().map(|_| settings.node_id)?;
@@ -392,7 +404,8 @@ impl BrokerLifecycle {
     }
 }
 
-/// Whether every broker reports its logs and every possible controller compares them.
+/// Whether partition leaders are always elected by comparing logs (`controller/compare.rs`): every broker reports its
+/// replicas' log ends, and every voter would compare them as the controller.
 fn always_compares_logs(image: &MetadataImage, voters: &VoterSet) -> bool {
     let compares = |id: i32| {
         let controller = image.members().controllers.get(&id);

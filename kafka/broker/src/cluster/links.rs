@@ -1,7 +1,7 @@
 //! The client for requests to other nodes, comparable to Kafka's `NetworkClient`.
 //!
-//! There is one connection (a link) per address and [`Channel`]. It is opened on first use, and negotiates API versions
-//! and authenticates before it sends requests. Each call completes exactly once. Retrying is up to the caller.
+//! There is one connection, called a *link*, per address and [`Channel`]. It is opened on first use, and negotiates API
+//! versions and authenticates before it sends requests. Each call completes exactly once. Retrying is up to the caller.
 
 use super::context::Outbound;
 use super::{ClusterEffect, Destination, LinkId};
@@ -52,7 +52,7 @@ pub(crate) enum Channel {
     CatchingUp(u8),
     /// Fetches of followers that are subject to a replication quota.
     Throttled,
-    /// Fetches of damaged ranges.
+    /// Fetches that repair the corrupt offset ranges of a replica from another broker.
     Repairs,
     /// The controller's requests for the brokers' disk use.
     Balancer,
@@ -225,7 +225,8 @@ struct Failing {
     is_connection_refused: bool,
 }
 
-/// When a broker of another region last responded during a handshake, and when one was last completed.
+/// When a broker of another region last responded during a connection's handshake (TLS, ApiVersions and SASL), and when
+/// a handshake with that broker last completed.
 #[derive(Debug, Default)]
 struct Handshakes {
     responded_ms: u64,
@@ -389,7 +390,8 @@ impl<P, C: Chunk> Links<P, C> {
 
     /// Handles a failed or closed connection, and fails its calls.
     pub(crate) fn handle_closed(&mut self, id: LinkId, error: &io::Error, now_ms: u64) {
-        // Dialers use this kind for what the peer sent, such as a TLS alert or an untrusted certificate.
+        // The host reports this error kind if the peer did respond, for example with a TLS alert or an untrusted
+        // certificate.
         if error.kind() == io::ErrorKind::Other {
             self.record_handshake(id, now_ms);
         }
@@ -500,8 +502,9 @@ impl<P, Any: From<P>, C: Chunk> Outbound<P> for Links<Any, C> {
         self.failing.get(to).filter(|it| it.last_ms >= it.since_ms + WARN_MS)?.fault.as_deref()
     }
 
-    /// Whether a broker of another region has responded since `since_ms`, but has admitted no connection. It need not have sent an
-    /// error: after repeated authentication failures, that is delayed for longer than a call waits.
+    /// Whether a broker of another region has responded since `since_ms`, but has completed no handshake. The broker
+    /// need not have sent an error: after repeated authentication failures, it delays the error for longer than a
+    /// call's timeout.
     fn is_rejected(&self, to: &Address, since_ms: u64) -> bool {
         self.handshakes.get(to).is_some_and(|it| it.responded_ms >= since_ms && it.completed_ms < Some(since_ms))
     }

@@ -47,26 +47,27 @@ pub(crate) struct MetadataReplica {
     pub(crate) planned_image: Option<MetadataImage>,
     /// The part of the leader's snapshot that has been fetched so far.
     incoming_snapshot: Vec<u8>,
-    /// The newest snapshot here, with its size.
+    /// The id and size of the newest local snapshot.
     snapshot: (OffsetAndEpoch, usize),
     bytes_since_snapshot: usize,
     bytes_between_snapshots: Option<usize>,
     /// The ids of deleted topics that an earlier snapshot of this process lists. Unlike Kafka's, the image keeps such
     /// ids for a while, so that startup can remove leftover partition directories.
     deleted: Arc<BTreeSet<Uuid>>,
-    /// The bytes of changes between that snapshot and the newest.
+    /// The bytes of metadata records that were applied between the snapshot that `deleted` comes from and the newest
+    /// snapshot.
     bytes_since_deleted: usize,
     /// The deleted topics that the snapshot of the previous run lists, and when to forget them.
     inherited_deletions: Option<(Arc<BTreeSet<Uuid>>, u64)>,
     /// A snapshot is due at once, after which the log before it is deleted.
     is_snapshot_forced: bool,
-    /// That snapshot, while it is being stored.
+    /// The id of the forced snapshot, while it is being stored.
     forced_snapshot: Option<OffsetAndEpoch>,
 }
 
 impl MetadataReplica {
-    /// Resumes from the recovered log. `restored` is its snapshot, if decoded. For `log_end_before_loss`, see
-    /// [`Recovery::with_log_end_before_loss`].
+    /// Resumes from the recovered log. `restored` is the log's snapshot, if the caller has already decoded it. For
+    /// `log_end_before_loss`, see [`Recovery::with_log_end_before_loss`].
     pub(crate) fn new(
         now: Now,
         settings: &Arc<BrokerSettings>,
@@ -178,7 +179,8 @@ impl MetadataReplica {
                     let was_finalized = self.image().features().contains_key(RINGLOG_VERSION);
                     self.bytes_since_snapshot += self.replay.batches(&batch)?;
                     // A Kafka controller exits when it replays a feature level that it does not support, even if a
-                    // later record lowers it.
+                    // later record removes that level. So once Ringlog's own feature has been disabled for a migration
+                    // back to Kafka, replace the log with a snapshot.
                     if was_finalized && !self.image().features().contains_key(RINGLOG_VERSION) {
                         self.force_snapshot();
                     }
@@ -216,7 +218,8 @@ impl MetadataReplica {
     }
 
     fn buffer_unapplied(&mut self, batches: &[u8]) {
-        // A standalone node's log gets its identity (`origin`) only once a controller address is configured.
+        // A node without any controller address is a quorum by itself. Its log gets an identity (`origin`) only once a
+        // controller address is configured.
         if self.image().settings().cluster().has_quorum_address() {
             iter_batches(batches).flatten().for_each(|batch| self.origin.observe_batch(&batch));
         }
@@ -250,8 +253,9 @@ impl MetadataReplica {
             self.forced_snapshot = Some(id);
         }
 
-        // A single node imports any partition directory of an unknown topic, including that of a deleted topic whose id
-        // it has forgotten. So deleted ids are forgotten by the amount of changes, not by the number of snapshots.
+        // At startup, a single-node cluster imports any partition directory of an unknown topic, which would resurrect
+        // a deleted topic whose id it has forgotten. So it keeps deleted ids for `SNAPSHOT_EVERY_BYTES` of metadata
+        // records, however often snapshots are taken.
         self.bytes_since_deleted += std::mem::take(&mut self.bytes_since_snapshot);
         if self.image().has_peers() || self.bytes_since_deleted >= SNAPSHOT_EVERY_BYTES {
             if self.is_every_log_dir_online() {
@@ -316,7 +320,7 @@ impl MetadataReplica {
 
 /// The image after replaying `log` on the `restored` snapshot, if a forced recovery is in progress in it.
 fn recovered_image(restored: &Replay, log: &[u8]) -> Option<MetadataImage> {
-    // Other startups skip this second replay.
+    // Search for the config key of a recovery first, so that an ordinary startup does not replay the log twice.
     let key = crate::metadata::recovery::KEY.as_bytes();
     if !restored.image().is_recovering() && !log.windows(key.len()).any(|it| it[0] == key[0] && it == key) {
         return None;

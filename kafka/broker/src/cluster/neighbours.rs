@@ -1,17 +1,19 @@
 //! Detects whether a broker that reaches the controller is partitioned from the other brokers, in either direction.
 //!
-//! The unfenced brokers form a ring by id, and each probes its two neighbours. A response says whether the neighbour's own probes
-//! of this broker fail. One broken link does not show which end is at fault, so a broker is cut off only if both are broken.
+//! The unfenced brokers form a ring by id, and each broker probes its two neighbours in the ring with ApiVersions
+//! requests. A response says whether the neighbour's own probes of this broker fail. One broken connection does not
+//! show which end is at fault, so a broker counts as isolated only if the connections with both neighbours are broken.
 
 use crate::io::Timer;
 
-/// Makes an ApiVersions request a probe. Its software version is the sender's id, and the response's `Ringlog` field is 1 if the
-/// sender cannot be reached.
+/// The client software name that marks an ApiVersions request as a probe. The request's software version is the
+/// sender's node id. The response's `Ringlog` field is 1 if the receiver's own probes of the sender fail.
 pub(crate) const CLIENT_SOFTWARE_NAME: &str = "ringlog-probe";
 
 /// Milliseconds from the end of a probe to the next.
 const INTERVAL_MS: u64 = 1_000;
-/// A single failure may be this process's own stall.
+/// The consecutive failed probes after which a neighbour can count as unreachable. A single failure may only mean that
+/// this process was paused.
 const FAILURES_MIN: u32 = 2;
 
 /// A broker's id and epoch.
@@ -34,7 +36,8 @@ struct Neighbour {
 }
 
 impl Neighbours {
-    /// `ring` is ascending. Returns whether a neighbour was dropped.
+    /// Chooses this broker's two neighbours from `ring`, which is sorted by id. Returns whether a former neighbour was
+    /// dropped.
     pub(crate) fn follow(&mut self, me: i32, ring: &[Peer], now_ms: u64) -> bool {
         let at = ring.iter().position(|(id, _)| *id == me).filter(|_| ring.len() >= 3);
         let peers =
@@ -60,7 +63,8 @@ impl Neighbours {
         Some(neighbour.peer)
     }
 
-    /// `response` is whether the peer cannot reach this broker. Without one for `timeout_ms`, the peer is unreachable.
+    /// Records the result of a probe. `response` is `None` if the probe failed, and otherwise says whether the peer
+    /// fails to reach this broker. A peer that has not responded for `timeout_ms` is unreachable.
     pub(crate) fn probed(&mut self, peer: Peer, response: Option<bool>, timeout_ms: u64, now_ms: u64) {
         let Some(it) = self.0.iter_mut().find(|it| it.peer == peer) else { return };
         it.due_ms = now_ms + INTERVAL_MS;

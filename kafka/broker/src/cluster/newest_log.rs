@@ -1,10 +1,12 @@
-//! The search for the newest metadata log, between `ringlog cluster recover` and the survivor's first election.
+//! The search for the newest metadata log, between `ringlog cluster recover` and the first election of the surviving
+//! controller (the *survivor*).
 //!
-//! Every node that runs sends Fetch requests, which say where its log ends. Of two logs, the one with the greater end has all that the
-//! other has committed. Brokers cannot be fetched from, so the node with the newest log is asked to send its metadata, as a snapshot.
+//! Every node that runs sends Fetch requests, which say where its log ends. Of two logs, the one with the greater end
+//! contains every committed record of the other. Brokers cannot be fetched from, so the node with the newest log is
+//! asked to send its metadata, as a snapshot.
 //!
-//! Each [`MetadataChunk`] of that is a [tagged field](protocol::internal::tags::METADATA_CHUNK) of a FetchSnapshot request without
-//! topics:
+//! Each [`MetadataChunk`] of that snapshot is a [tagged field](protocol::internal::tags::METADATA_CHUNK) of a
+//! FetchSnapshot request without topics:
 //!
 //! ```text
 //! node id i32 | epoch i32 | end offset i64 | position i64 | size i64 | bytes        big-endian
@@ -24,7 +26,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const SEARCH_MS_MIN: u64 = 3_000;
 /// After this many milliseconds of silence, a node or its transfer counts as interrupted.
 const SILENCE_MS: u64 = 5_000;
-/// A node that has sent nothing this many milliseconds after the first request runs Kafka or a release before 0.4.
+/// A node that has uploaded nothing this many milliseconds after it was first asked to is skipped: it runs Kafka or a
+/// release before 0.4.
 const UNABLE_MS: u64 = 15_000;
 /// The fields of a FetchSnapshot request without topics, before its count of tagged fields.
 const FIXED_BYTES: usize = 9;
@@ -46,7 +49,7 @@ pub(crate) struct Search {
 struct Heard {
     end: OffsetAndEpoch,
     last_ms: u64,
-    /// When the first unanswered request was sent to it.
+    /// When the node was first asked for its metadata without uploading any since.
     asked_ms: u64,
 }
 
@@ -130,7 +133,7 @@ impl Search {
         self.passed_over.insert(node);
     }
 
-    /// The nodes that have not shown their logs, or have yet to send a newer one.
+    /// The nodes that have not sent a Fetch yet, or that have newer metadata and have yet to upload it.
     pub(crate) fn missing(&self) -> Vec<i32> {
         let unheard = self.awaited.iter().filter(|id| !self.heard.contains_key(*id));
         unheard.chain(self.newer().map(|(id, _)| id)).copied().collect()

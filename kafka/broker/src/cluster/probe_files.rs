@@ -1,12 +1,14 @@
-//! A broker's side of its log directories' [generations](crate::controller::generations). The [watchdog](super::health)'s probes write
-//! them, so they cost no flush of their own.
+//! A broker's side of its log directories' [generations](crate::controller::generations): counters by which the
+//! controller detects a directory that was restored from an old copy. The [watchdog](super::health)'s periodic test
+//! write stores the counter in the directory's *probe file*, so the counter costs no flush of its own.
 
 use crate::controller::generations::{Generation, Generations};
 use crate::log_dirs::DirId;
 use protocol::btree::CollectBTree;
 use protocol::{Reader, Uuid};
 
-/// The generation of a directory in which no registered broker has written a probe. It is behind every stored one.
+/// The generation of a directory in which no registered broker has written a probe. It is lower than every generation
+/// that the controller has stored.
 const FIRST: Generation = Generation { broker_epoch: 0, count: 0 };
 /// Stands for a generation that could not be read. It does not decode.
 const UNKNOWN: Generation = Generation { broker_epoch: -1, count: 0 };
@@ -18,7 +20,8 @@ pub(crate) struct ProbeFiles(Vec<File>);
 
 #[derive(Debug)]
 struct File {
-    /// What was read at startup. `None` if that failed, which must not make the original look like a copy.
+    /// The generation that was read at startup. `None` if the read failed, which must not make the directory look like
+    /// an old copy.
     found: Option<Generation>,
     /// What the latest probe writes.
     written: Option<Generation>,
@@ -42,7 +45,8 @@ impl ProbeFiles {
         }
     }
 
-    /// A node with a private metadata log has no files here, and stays at the first generation.
+    /// The bytes that the next probe writes. A node without a configured quorum tracks no probe files, and always
+    /// writes the first generation.
     pub(crate) fn contents(&self, dir: DirId) -> Vec<u8> {
         self.0.get(usize::from(dir.0)).map_or(FIRST, |file| file.written.unwrap_or(UNKNOWN)).encode()
     }
@@ -55,7 +59,7 @@ impl ProbeFiles {
         }
     }
 
-    /// For a registration. `ids` are those of the log directories.
+    /// The generations that were read at startup, for BrokerRegistration. `ids` are the ids of the log directories.
     pub(crate) fn found(&self, ids: &[Uuid]) -> Generations {
         Generations(ids.iter().zip(&self.0).filter_map(|(id, file)| Some((*id, file.found?))).collect_map())
     }
@@ -67,7 +71,7 @@ impl ProbeFiles {
         found
     }
 
-    /// For a heartbeat.
+    /// The generations that this process has flushed, for BrokerHeartbeat.
     pub(crate) fn flushed(&self, ids: &[Uuid]) -> Generations {
         Generations(ids.iter().zip(&self.0).filter_map(|(id, file)| Some((*id, file.flushed?))).collect_map())
     }

@@ -1,6 +1,6 @@
-//! The description of a Ringlog node and its metadata log, which it sends in a [tagged
-//! field](protocol::internal::tags::PROVENANCE) of its requests to the quorum. Kafka and releases up to 0.3 neither
-//! send nor read it. `membership::sender_checks` acts on it.
+//! The [`SenderInfo`], or *provenance*: a description of a Ringlog node and its metadata log, which the node sends in a
+//! [tagged field](protocol::internal::tags::PROVENANCE) of its requests to the quorum. Kafka and releases up to 0.3
+//! neither send nor read it. `membership::sender_checks` acts on it.
 //!
 //! ```text
 //! origin i64 | committed epoch i32 | committed offset i64 | count i8 | that many incarnation ids 16 | address        big-endian
@@ -11,8 +11,8 @@ use protocol::internal::tags;
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, Uuid, Writer};
 use raft::{OffsetAndEpoch, Request};
 
-/// The maximum number of incarnation ids in a request. A process that was rejected for a duplicate node id is recorded
-/// again at each start that reaches the controller.
+/// The maximum number of incarnation ids in a request. A few are enough, because the controller updates a rejected
+/// duplicate's incarnation id each time that process restarts and reaches the controller.
 pub(crate) const INCARNATION_IDS_MAX: usize = 8;
 
 /// The sender of a request.
@@ -20,20 +20,20 @@ pub(crate) const INCARNATION_IDS_MAX: usize = 8;
 pub(crate) struct SenderInfo {
     /// See [`LogOrigin`].
     pub(crate) origin: Option<u64>,
-    /// The sender has the log up to here, and knows that it is committed.
+    /// The end of the log that the sender both has and knows to be committed.
     pub(crate) committed: OffsetAndEpoch,
     /// The incarnation id of the sender, then those of the earlier processes that used its log directory, newest first.
     pub(crate) incarnation_ids: Vec<Uuid>,
-    /// The listener of a node that is only a controller.
+    /// The sender's advertised controller listener, if the sender is a controller-only node.
     pub(crate) address: Option<String>,
 }
 
 /// The identity of a metadata log. It distinguishes the logs of two clusters that were formatted with the same cluster
 /// id and directory ids.
 ///
-/// It is the checksum of the batch at offset 0, which has the time of the first election. Each snapshot's header
-/// repeats it. It is unknown where Kafka or a release up to 0.3 wrote the snapshot, and an unknown origin matches any
-/// other.
+/// The identity, or *origin*, is the checksum of the batch at offset 0, which contains the time of the first election.
+/// Each snapshot's header repeats it. The origin is unknown if Kafka or a release up to 0.3 wrote the snapshot, and an
+/// unknown origin matches any other.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogOrigin {
     pub(crate) id: Option<u64>,
@@ -97,7 +97,7 @@ impl SenderInfo {
     }
 }
 
-/// Where the body has its count of tagged fields; `None` for a request that carries no provenance.
+/// Where the body has its count of tagged fields; `None` for a request that carries no `SenderInfo`.
 fn count_position(request: &Request<'_>, version: i16) -> Option<usize> {
     let since = match request.key() {
         ApiKey::Fetch => 15,

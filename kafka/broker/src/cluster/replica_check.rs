@@ -221,7 +221,8 @@ impl ReplicaCheck {
         })
     }
 
-    /// A failed write is repeated even if nothing changes, because a salvage may be waiting for it.
+    /// A failed write is repeated even if nothing changes, because the repair of a damaged replica may be waiting for
+    /// the checkpoint.
     pub(crate) fn high_watermarks_stored(
         &mut self,
         cx: &mut Context<'_>,

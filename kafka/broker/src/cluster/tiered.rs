@@ -1,7 +1,8 @@
 //! Kafka's topics with tiered storage, which a node must not take over.
 //!
-//! It cannot read Kafka's remote segments, even if it has a bucket, so it would start each log at its first local one. Kafka adopts that log start offset, from
-//! a leader or after a hand-back, and then deletes the remote segments.
+//! Ringlog cannot read Kafka's remote segments, even if it has a bucket, so it would start each log at its first local
+//! segment. Kafka adopts that log start offset, from a leader or after the node is migrated back to Kafka, and then
+//! deletes the remote segments.
 
 use crate::config::remote;
 use crate::controller::plan::listed;

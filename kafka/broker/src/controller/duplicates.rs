@@ -2,12 +2,12 @@
 //!
 //! A broker that restarts quickly is rejected too, until the session of its previous process has expired. To
 //! distinguish the two cases, the controller writes a record at the first rejection. If the registered process then
-//! reports that it has read this record, both are alive. No timeout or address is involved, so a slow network or a
-//! broker with a new address cannot be mistaken for a duplicate.
+//! reports in a heartbeat that it has read this record, both processes are alive, and the new one is a *duplicate*. No
+//! timeout or address is involved, so a slow network or a broker with a new address cannot be mistaken for a duplicate.
 //!
-//! The [metadata](protocol::duplicate) keeps the duplicate's incarnation id. Its log directories have that id too, which
-//! identifies its later processes, even if the directories are a copy of the broker's. A duplicate that is only a controller is found
-//! [by its fetches](super::incumbents), and kept in the same list.
+//! The [metadata](protocol::duplicate) keeps the duplicate's incarnation id. The duplicate's log directories store that
+//! id too, so the duplicate is recognized after a restart, even if its directories are a copy of the broker's. A
+//! duplicate of a controller-only node is found [by its fetches](super::incumbents), and kept in the same list.
 
 use super::history::History;
 use super::plan::{Plan, Rejection};
@@ -39,12 +39,13 @@ struct Attempt {
     /// The offset of the record that was written after the first rejection.
     offset: i64,
     last_ms: u64,
-    /// A warning has been logged that this process is the broker that partitions wait for.
+    /// A warning has been logged that this process has the log directory that leaderless partitions wait for.
     has_warned: bool,
 }
 
 impl RejectedRegistrations {
-    /// Refuses a registration while another process has the broker's session, and a known duplicate also afterwards.
+    /// Rejects a registration while another process has the broker's session. A known duplicate is rejected even after
+    /// that session has ended.
     pub(crate) fn check(
         &mut self,
         plan: &mut Plan,
@@ -58,13 +59,15 @@ impl RejectedRegistrations {
         incarnation_ids.extend(history.iter().flat_map(|it| &it.incarnations));
         let mut duplicates = image.duplicates();
 
-        // Directories with which the broker has registered since a rejection are its own.
+        // Only rejections since the registered process count. If the registered process has used the same log
+        // directories after a rejection, those directories belong to the broker.
         let holder = image.broker(id).map(|it| it.incarnation_id).filter(|it| *it != new.incarnation_id);
         let is_known = |duplicate: &Duplicate| {
             let mut since_registration = incarnation_ids.iter().take_while(|it| Some(**it) != holder);
             duplicate.broker_id == id && since_registration.any(|it| *it == duplicate.incarnation_id)
         };
-        // If an empty node has taken the id first, the refused one is the broker that partitions wait for.
+        // A known duplicate is admitted after all if it has a log directory that leaderless partitions wait for. That
+        // happens if a node with empty disks took the node id first.
         let session = sessions.of(id);
         let is_awaited = || plan.is_awaited(new, history);
         let is_free = holder.is_none() || (session.is_none() && (!duplicates.iter().any(is_known) || is_awaited()));
@@ -86,7 +89,7 @@ impl RejectedRegistrations {
             let duplicate =
                 Duplicate { broker_id: id, incarnation_id: new.incarnation_id, address: Some(address(new)) };
             if duplicates.contains(&duplicate) {
-                // It is reported already.
+                // The metadata already lists this duplicate.
             } else if is_awaited() {
                 if earlier.is_none_or(|it| !it.has_warned) {
                     plan.warn(format!(
@@ -118,7 +121,8 @@ impl RejectedRegistrations {
         Err(ErrorCode::DuplicateBrokerRegistration.into())
     }
 
-    /// Records a duplicate that is only a controller, in place of the `earlier` processes in its log directory.
+    /// Records a duplicate of a controller-only node. The entry replaces those of the `earlier` processes that used the
+    /// same log directory.
     pub(crate) fn reject(&mut self, plan: &mut Plan, duplicate: Duplicate, earlier: &[Uuid], now_ms: u64) {
         self.0.entry(duplicate.incarnation_id).or_default().last_ms = now_ms;
         let mut duplicates = plan.image().duplicates();
@@ -133,7 +137,8 @@ impl RejectedRegistrations {
         store(plan, &duplicates[duplicates.len().saturating_sub(DUPLICATES_MAX)..]);
     }
 
-    /// Ends the reports of duplicates that have stopped trying. They stay rejected.
+    /// Stops reporting the duplicates that no longer try to register, by clearing their addresses. They stay in the
+    /// list, and so stay rejected.
     pub(crate) fn expire(&mut self, plan: &mut Plan, now_ms: u64) {
         let mut duplicates = plan.image().duplicates();
         for duplicate in duplicates.iter_mut().filter(|it| it.address.is_some()) {
@@ -163,7 +168,7 @@ pub(crate) fn readmit(plan: &mut Plan, incarnation_ids: &[Uuid]) {
     store(plan, &duplicates);
 }
 
-/// An address without anything that could break the list or a terminal.
+/// The address without characters that could corrupt the comma-separated list or control a terminal.
 pub(crate) fn printable(address: &str) -> String {
     address.chars().filter(|it| it.is_ascii_graphic() && *it != ',').take(ADDRESS_CHARS_MAX).collect()
 }

@@ -1,12 +1,12 @@
-//! Leader election and replica eligibility: one pure function that every partition change goes through, like Kafka's
-//! `PartitionChangeBuilder`.
+//! Partition leader election and replica eligibility: one pure function that every partition change goes through, like
+//! Kafka's `PartitionChangeBuilder`.
 //!
-//! | the leader is | among |
+//! | The leader is | Chosen among |
 //! |---|---|
 //! | the preferred one if requested, else the current one, else the first replica | the ISR |
 //! | the first replica; it becomes the ISR | the eligible leader replicas (KIP-966), if the ISR is empty |
-//! | the last leader, if it still has its directory | all, if both are empty |
-//! | the first running replica | all, in an unclean election |
+//! | the last leader, if it still has its directory | all replicas, if the ISR and the eligible set are empty |
+//! | the first running replica | all replicas, in an unclean election |
 //!
 //! The last three rows are Kafka's rules, for partitions with a replica that does not report its log. If all replicas
 //! report their logs, as Ringlog brokers do, the partition stays without a leader here, and `compare` elects one by
@@ -26,7 +26,7 @@ pub enum Election {
     Preferred,
     /// Elect any replica rather than leave the partition offline.
     Unclean,
-    /// This broker may have lost records, and is no longer eligible.
+    /// Like `AsNeeded`, but this broker may have lost records, so its replica is no longer an eligible leader replica.
     Without(i32),
 }
 
@@ -41,7 +41,8 @@ pub fn elect(
     decide(image, topic, old, new, election, None)
 }
 
-/// Like [`elect`], but with the leader that `choice` names, if any. That leader's broker is active.
+/// Like [`elect`], but with the leader that a comparison of the replicas' logs has chosen, if `choice` is set. That
+/// leader's broker is active.
 pub(super) fn decide(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -55,8 +56,8 @@ pub(super) fn decide(
     if !awaits_intact_replica(image, &new) {
         finish_reassignment(topic, &mut new);
     }
-    // All of these have every committed record, because the high watermark does not advance while the ISR is under min
-    // ISR.
+    // The former ISR members and eligible leader replicas have every committed record, because the high watermark does
+    // not advance while the ISR is under min ISR.
     let mut eligible: Vec<i32> = old.isr.iter().chain(old.eligible_leader_replicas.iter().flatten()).copied().collect();
     eligible.retain(|id| new.replicas.contains(id) && !new.isr.contains(id));
     if image.has_elr() && !marks::injected_bug!("controller: keep a replica eligible that lost its disk") {
@@ -86,8 +87,8 @@ pub(super) fn decide(
     let unclean = chosen.or(by_kafkas_rules
         .filter(|_| !is_compared || marks::injected_bug!("controller: elect any replica rather than none")));
 
-    // A replica that was reported lost, or whose directory is missing, may be recopied once there is a leader to copy
-    // from.
+    // Once there is a clean leader, a replica that was reported lost or whose directory is missing stops being
+    // eligible, so that it can be replicated again from that leader.
     let is_missing = |id: &i32| {
         image.is_directory_missing(&new, *id)
             && !marks::injected_bug!("controller: keep a replica eligible that lost its disk")
@@ -133,7 +134,8 @@ pub(super) fn decide(
     new
 }
 
-/// Whether an [`Election::AsNeeded`] is certain to change nothing. It is much cheaper than holding one.
+/// Whether an [`Election::AsNeeded`] is certain to change nothing. This check is much cheaper than running the
+/// election.
 pub(super) fn is_stable(image: &MetadataImage, partition: &PartitionImage) -> bool {
     let PartitionImage { isr, adding_replicas, removing_replicas, eligible_leader_replicas, last_known_elr, .. } =
         partition;
@@ -143,7 +145,8 @@ pub(super) fn is_stable(image: &MetadataImage, partition: &PartitionImage) -> bo
         && (eligible_leader_replicas.is_none() && last_known_elr.is_none())
 }
 
-/// Whether another broker leads or is awaited, and the replica on `broker` cannot be elected before it has caught up.
+/// Whether the partition can do without the replica on `broker`: another replica is the leader or a candidate, and this
+/// replica cannot be elected before it has caught up.
 pub fn is_dispensable(partition: &PartitionImage, broker: i32) -> bool {
     let eligible = [&partition.eligible_leader_replicas, &partition.last_known_elr].into_iter().flatten().flatten();
     let mut candidates = partition.isr.iter().chain(eligible).peekable();

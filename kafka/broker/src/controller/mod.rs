@@ -78,7 +78,7 @@ struct Staged {
     ticket: ChangeTicket,
     /// The metadata that includes this change.
     image: Arc<MetadataImage>,
-    /// Empty once it has been submitted to the log.
+    /// The change's encoded records. Empty once they have been submitted to the log.
     batch: Vec<u8>,
     /// The number of unclean leader elections in this change. They are counted only once the change is committed,
     /// because it may be rolled back.
@@ -137,7 +137,7 @@ impl Controller {
         }
     }
 
-    /// Publishes the image, and registers the broker of a single node.
+    /// Starts a controller that has no quorum: publishes the image, and registers the broker of a single node.
     pub(crate) fn start_without_quorum(&mut self) {
         self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.committed)));
         let mut plan = self.plan();
@@ -151,8 +151,8 @@ impl Controller {
     /// Adopts the committed image, unless a change is in flight. The controller's own image would otherwise fall behind
     /// the log, to which the quorum also appends control records.
     pub fn adopt_committed_image(&mut self, committed: &MetadataImage) {
-        // An image at the same offset is adopted too, because only the image that is built from the log forgets the ids
-        // of deleted topics.
+        // An image at the same offset is adopted too, because it may have dropped the ids of deleted topics, which
+        // happens without a record.
         if self.in_flight.is_empty() && committed.end_offset() >= self.committed.end_offset() {
             self.committed = Arc::new(committed.clone());
             self.newest = Arc::clone(&self.committed);

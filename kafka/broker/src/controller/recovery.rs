@@ -1,4 +1,5 @@
-//! The records that `ringlog cluster recover` appends to the survivor's metadata log, or to a newer one that replaces it.
+//! The records of a forced recovery. `ringlog cluster recover` appends them to the metadata log of the surviving
+//! controller (the *survivor*), or to a newer log that replaces it.
 //!
 //! Even the newest log may be older than the brokers' partition logs, by any amount. So no epoch or id that the lost
 //! voters may have issued since is issued again, and no ISR is trusted if the surviving logs can be compared instead.
@@ -23,12 +24,14 @@ use std::sync::Arc;
 
 /// The producer ids that the surviving log may have missed: a hundred per second for a year, in whole blocks.
 const PRODUCER_ID_GAP: i64 = 4_000_000 * super::limits::PRODUCER_IDS_PER_BLOCK;
-/// Puts a replaced log's end beyond every other node's, so that each takes its snapshot, whatever it has committed.
+/// The offsets that a replaced log skips. Its end is then beyond every other node's, so that each node fetches its
+/// snapshot, whatever that node has committed.
 const OFFSET_GAP: i64 = 1_000_000;
-/// Keeps a batch far below the quorum's limit.
+/// The records per batch, which keeps a batch far below the quorum's size limit.
 const BATCH_RECORDS: usize = 1_000;
 
-/// The image to replay a stopped controller's log into. That of a standalone broker would hide the other brokers.
+/// The empty image into which a stopped controller's log is replayed. It has cluster settings, because the image of a
+/// standalone broker would hide the other brokers.
 pub fn empty_image() -> MetadataImage {
     let cluster = Some(ClusterSettings::new(&Values::new()));
     MetadataImage::new(Arc::new(BrokerSettings { cluster, ..BrokerSettings::default() }))
@@ -89,8 +92,8 @@ pub(crate) fn adopt(
     Ok(quorum.replace_log(now, id, bytes)?.then_some((image, recovery)))
 }
 
-/// The batches that raise leader epochs and producer ids to the survivor's `own`, which it may have issued after an
-/// earlier recovery.
+/// The batches that raise leader epochs and the next producer id to their values in `own`, the survivor's metadata. The
+/// survivor may have issued those values after an earlier recovery.
 fn catch_up(image: &MetadataImage, own: &MetadataImage, end: OffsetAndEpoch) -> Vec<u8> {
     let raised = image.partitions().filter_map(|new| {
         let leader_epoch = own.topic_by_id(new.topic_id)?.partition(new.partition_id)?.leader_epoch;
@@ -120,7 +123,8 @@ fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: Offset
             .push(BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into());
     }
 
-    // Leader epochs skip those that the lost voters may have issued, but stay within their region generation.
+    // Leader epochs skip those that the lost voters may have issued, but stay within the range of epochs that belongs
+    // to the current primary region.
     for old in image.partitions() {
         let last_epoch = first_epoch(generation_of(old.leader_epoch) + 1).wrapping_sub(1);
         let leader_epoch =
@@ -158,7 +162,8 @@ fn encode(replay: &Replay, lost: &[i32], unfinished: Option<Record>, end: Offset
 
 /// The surviving replicas whose logs must all be [compared](super::compare) before one leads, in ascending order.
 ///
-/// There are none if only one survives. Nor if none of them was in sync: that election is unclean, and waits for all replicas anyway.
+/// The list is empty if only one replica survives. It is also empty if no survivor was in sync: that election is
+/// unclean, and waits for all replicas anyway.
 pub fn awaited(image: &MetadataImage, partition: &PartitionImage, lost: &[i32]) -> Vec<i32> {
     let mut survivors: Vec<i32> = partition.replicas.iter().copied().filter(|id| !lost.contains(id)).collect();
     survivors.retain(|id| image.broker(*id).is_some());

@@ -12,23 +12,24 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Session {
     expires_ms: u64,
-    /// When its last heartbeat arrived. `None` before the first, and after its connection has closed.
+    /// When the broker's last heartbeat arrived. `None` before the first heartbeat, and after the broker's connection
+    /// has closed.
     last_heartbeat_ms: Option<u64>,
-    /// The connection of its heartbeats. It is tracked only for a Ringlog broker, which reconnects at once if it
-    /// breaks.
+    /// The connection on which the broker sends heartbeats. It is tracked only for a Ringlog broker, which reconnects
+    /// at once if the connection breaks.
     conn: Option<ConnId>,
-    /// The last offset of the metadata log that it has applied.
+    /// The last offset of the metadata log that the broker has applied.
     pub offset: i64,
-    /// During a controlled shutdown: the metadata offset by which its partitions have new leaders. Kafka calls it the
-    /// controlled shutdown offset.
+    /// During a controlled shutdown: the metadata offset by which the broker's partitions have new leaders. Kafka calls
+    /// it the controlled shutdown offset.
     pub handed_over_at: Option<i64>,
-    /// The disk state in its last heartbeat.
+    /// The disk state in the broker's last heartbeat.
     pub(crate) disks: DiskReport,
-    /// Its followers have recently failed to reach it, so it gets no new partitions until this time.
+    /// The broker's followers have recently failed to reach it, so the broker gets no new partitions until this time.
     unreachable_until_ms: u64,
     /// The follower whose missing fetches are the only evidence that this broker is unreachable.
     silent_follower: Option<i32>,
-    /// Its port was found closed, and it has sent no heartbeat since.
+    /// A connection to the broker's node was refused, and the broker has sent no heartbeat since.
     has_exited: bool,
 }
 
@@ -37,14 +38,15 @@ pub struct Session {
 pub struct Sessions {
     by_broker: BTreeMap<i32, Session>,
     checked_ms: u64,
-    /// Added to every session while the controller is overloaded.
+    /// Milliseconds that are added to every session timeout while the controller is overloaded.
     grace_ms: u64,
     pub(crate) clocks: Clocks,
 }
 
 impl Sessions {
-    /// The sessions of a new active controller. `predecessor` is the node of the previous active controller. Its broker
-    /// gets a shorter session, because it has already been silent for an election timeout.
+    /// The sessions of a new active controller. `predecessor` is the node of the previous active controller. The broker
+    /// on that node gets a shorter session, because the node has usually been unresponsive for a fetch timeout already.
+    /// If that broker is alive, its next heartbeat restores the full session.
     pub fn new(image: &MetadataImage, predecessor: Option<i32>, now_ms: u64) -> Self {
         let mut sessions = Sessions { checked_ms: now_ms, ..Sessions::default() };
         let timeouts = image.settings().cluster().quorum_timeouts;
@@ -81,7 +83,8 @@ impl Sessions {
     pub fn end(&mut self, broker: i32) {
         self.by_broker.remove(&broker);
 
-        // This broker's failure explains its missing fetches, so its leaders are no longer suspected.
+        // This broker's failure explains why it has stopped fetching, so the leaders that it follows no longer count as
+        // unreachable.
         for session in self.by_broker.values_mut().filter(|it| it.silent_follower == Some(broker)) {
             (session.unreachable_until_ms, session.silent_follower) = (0, None);
         }
@@ -148,7 +151,8 @@ impl Sessions {
 
     /// Lengthens all sessions while this node's disk is slow or its checks run late. Call it before each check.
     ///
-    /// Overload is rarely confined to one node, and fencing a broker that is merely late adds to it.
+    /// Overload is rarely confined to one node, and fencing a broker whose heartbeats are merely late would add to the
+    /// overload.
     pub(crate) fn extend_for_overload(&mut self, timeout_extension_ms: u64, now_ms: u64) {
         let decayed_ms = self.grace_ms.saturating_sub(now_ms.saturating_sub(self.checked_ms) / 2);
         self.grace_ms = decayed_ms.max(timeout_extension_ms).max(8 * self.stalled_ms(now_ms)).min(SESSION_GRACE_MS_MAX);
@@ -169,16 +173,17 @@ impl Sessions {
 
     /// Like [`Sessions::expire`], but if a whole ISR has stopped sending heartbeats, its members expire together.
     ///
-    /// If they were fenced one by one, the first would lose their eligibility to lead, although nothing was committed
-    /// without them.
+    /// If they were fenced one by one, those fenced first would leave the ISR and lose their eligibility to lead,
+    /// although nothing was committed without them.
     pub(crate) fn expire_together(&mut self, image: &MetadataImage, now_ms: u64) -> Vec<i32> {
         let mut expired = self.advance_and_expire(now_ms);
         let is_silent = |id: &i32| {
             let is_overdue = |session: &Session| session.last_heartbeat_ms.is_none_or(|ms| now_ms > ms + RECONNECT_MS);
             self.of(*id).is_some_and(|it| it.expires_ms <= now_ms || (image.is_ringlog(*id) && is_overdue(it)))
         };
-        // Postpone an expired broker until the rest of its silent ISR has expired. The injected bug restores release
-        // 19c43844, which fenced them one by one, and later elected the last of them even if it had lost its disk.
+        // If some members of an ISR have expired and all the others have stopped sending heartbeats too, postpone the
+        // fencing until all have expired. The simulator's injected bug skips this loop, as an earlier release did. The
+        // member that was fenced last could then be elected even after losing its disk.
         while !expired.is_empty() && !marks::injected_bug!("controller: elect a last leader that came back empty") {
             let mut isrs = image.partitions().map(|partition| &partition.isr);
             let is_split = |isr: &[i32]| (1..isr.len()).contains(&isr.iter().filter(|id| expired.contains(id)).count());

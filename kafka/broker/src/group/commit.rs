@@ -85,7 +85,7 @@ pub(crate) struct CommitReplyTopic {
     pub(crate) partitions: Vec<(i32, ErrorCode)>,
 }
 
-/// An offset that is being written to the log.
+/// A committed offset whose record is being appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Written {
     /// Its partition.

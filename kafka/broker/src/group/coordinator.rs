@@ -35,8 +35,8 @@ use std::sync::Arc;
 pub(crate) struct GroupCoordinator {
     /// The groups of all partitions on this shard, including partitions that are still loading.
     pub(super) groups: HashMap<GroupId, Group>,
-    /// Deleted groups whose tombstones are being written. Clients no longer see them, but a failed append restores
-    /// them.
+    /// Deleted groups, by incarnation, whose tombstones are being written. Clients no longer see them, but a failed
+    /// append restores them.
     pub(super) deleting: HashMap<Incarnation, Group>,
     /// Partitions of `__consumer_offsets` on this shard.
     pub(super) partitions: BTreeMap<i32, LoadState>,
@@ -49,7 +49,7 @@ pub(crate) struct GroupCoordinator {
     pub(super) pending_transactional_offsets: HashMap<(i32, i64), HashMap<GroupId, BTreeSet<TopicPartition>>>,
     /// The settings, clock, metadata and memory pools, and the outputs, timers and appends in flight.
     pub(super) cx: GroupContext,
-    /// Heartbeats whose responses are held until there is something to report.
+    /// Heartbeats whose responses are held until there is something to report, like a long poll (`hold.rs`).
     pub(super) holds: Holds,
     pub(super) share_changes: Changes,
     next_incarnation: u64,
@@ -117,7 +117,7 @@ impl GroupCoordinator {
     pub(crate) fn handle_timers(&mut self, now: Now) {
         self.cx.now = now;
 
-        // Bound the loop by the number of timers that are due now. A handler may set a timer with a timeout of 0 ms,
+        // Limit the loop by the number of timers that are due now. A handler may set a timer with a timeout of 0 ms,
         // which could otherwise keep this call from ever returning.
         for _ in 0..self.cx.timers.count_due(now.mono_ms) {
             let Some(timer) = self.cx.timers.pop_due(now.mono_ms) else { return };

@@ -86,9 +86,9 @@ impl GroupCoordinator {
         assert!(previous.is_none(), "an incarnation has one deletion in flight");
     }
 
-    /// Completes a group's deletion with the result of its last batch. If that failed, the group is restored, or merged
-    /// into a group that has since been created with the same id. So are offsets whose tombstones failed in an earlier
-    /// batch.
+    /// Completes a group's deletion with the result of its last batch. If that batch failed, the group is restored, or
+    /// merged into a group that has since been created with the same id. Offsets whose tombstones failed in an earlier
+    /// batch are restored in the same way.
     pub(crate) fn on_group_deleted(
         &mut self,
         group: Option<Group>,
@@ -204,7 +204,8 @@ impl Group {
                 }
             }
         }
-        // Each tombstone repeats the group id.
+        // Remove duplicates. Each tombstone repeats the group id, so a request that repeats a partition could otherwise
+        // produce a huge batch.
         removed.sort_unstable();
         removed.dedup();
         (OffsetDeleteReply { error: ErrorCode::None, topics }, removed)

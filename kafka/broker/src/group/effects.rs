@@ -81,16 +81,16 @@ pub(crate) enum Reply {
 /// The completion callback of an append: what the coordinator does once it is durable or has failed.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    /// Nothing waits for the record of a new or newly empty group. If its append fails, that has no effect until the
-    /// partition is loaded again.
+    /// Nothing waits for the record of a new or newly empty group. If the append fails, only a warning is logged, and
+    /// the next load of the partition finds the group's previous record.
     Nothing,
-    /// Send the leader's assignment to the members.
+    /// Classic groups: send the leader's assignment to the members.
     Assign {
         /// The generation that the assignment was computed for.
         generation: i32,
         /// The assignment of each member.
         assignment: HashMap<MemberId, Arc<[u8]>>,
-        /// The memory that the assignment will add.
+        /// The memory that is reserved for the assignment while it is being written.
         _reserved: Charge,
     },
     /// Send a restarted static member its new member id, or on failure restore the old member.
@@ -105,7 +105,7 @@ pub(crate) enum Continuation {
         reply: CommitReply,
         /// The producer of a transactional commit.
         producer_id: Option<i64>,
-        /// The memory that the offsets will add.
+        /// The memory that is reserved for the offsets while they are being written.
         _reserved: Charge,
     },
     /// Drop a deleted group, which clients already no longer see, or on failure restore it.
@@ -115,7 +115,7 @@ pub(crate) enum Continuation {
         /// The waiting DeleteGroups, or `None` if the group has expired.
         ticket: Option<RequestTicket>,
     },
-    /// Send the responses that depend on these records of a modern group.
+    /// Send the responses that depend on these records of a modern group, that is, a consumer, share or streams group.
     Modern {
         /// The responses that wait for the append.
         deferred: Vec<DeferredReply>,
@@ -217,7 +217,8 @@ impl GroupContext {
         ErrorCode::GroupMaxSizeReached
     }
 
-    /// Checks that a member of a modern group may use `bytes` in place of its current charge, `current`.
+    /// Checks that a member of a modern group may use `bytes` of memory in place of `current`, the memory that it has
+    /// reserved now.
     pub(crate) fn check_memory(
         &mut self,
         group: &GroupId,

@@ -24,8 +24,8 @@ impl GroupCoordinator {
     pub(crate) fn expire(&mut self) {
         self.cx.set_timer(Timer::Expiry, self.cx.settings.retention_check_interval_ms);
 
-        // While expiry is suspended, the earliest possible time keeps all offsets. Groups without offsets are still
-        // deleted.
+        // Expiry is suspended while this node's clock is not trusted, and during a forced recovery of the quorum. Using
+        // the earliest possible time then keeps all offsets. Groups without offsets are still deleted.
         let wall_ms = if self.cx.image.permits_expiry() { self.cx.now.wall_ms } else { i64::MIN };
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {

@@ -7,7 +7,7 @@
 //! decides which clients tolerate a hold, and detects their next request. There is no KIP for this: Kafka responds to
 //! every heartbeat at once.
 //!
-//! In the classic protocol a hold can last until the client sends its next heartbeat. In the consumer protocol a hold
+//! In the classic protocol, a hold can last until the client sends its next heartbeat. In the consumer protocol a hold
 //! ends before the member's next heartbeat is due. A hold never exceeds `group.heartbeat.hold.ms` or a third of the
 //! session timeout.
 
@@ -27,8 +27,8 @@ use crate::client::heartbeat_hold::HoldEndReason;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// The protocol name of Kafka Streams. Its consumers send no LeaveGroup when they close, but wait for their requests in
-/// flight, so a held heartbeat would delay the close.
+/// The name of Kafka Streams' classic protocol. Kafka Streams consumers send no LeaveGroup when they close, but wait
+/// for their requests in flight, so a held heartbeat would delay the close.
 const STREAMS_PROTOCOL_NAME: &str = "stream";
 
 /// A heartbeat whose response is being held.
@@ -191,8 +191,8 @@ impl GroupCoordinator {
         let group = group.clone();
         let member = member.clone();
 
-        // A member has at most one held heartbeat. An earlier one belongs to a connection that the client has
-        // abandoned, so respond to it now.
+        // A member has at most one held heartbeat. An earlier held heartbeat belongs to a connection that the client
+        // has abandoned, so respond to that heartbeat now.
         self.release_hold(&group, &member);
         self.cx.set_timer(Timer::Hold(group.clone(), member.clone()), ms);
         self.holds.member_mut(&group, &member).held = Some((to, heartbeat));

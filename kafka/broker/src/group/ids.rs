@@ -74,7 +74,8 @@ pub(crate) struct RequestTicket(pub(crate) u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct AppendToken(pub(crate) u64);
 
-/// Distinguishes a group from an earlier one with the same id. A coordinator never reuses one.
+/// Distinguishes a group from an earlier, deleted group with the same id. A coordinator never reuses a number. It is
+/// unrelated to a broker's incarnation id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Incarnation(pub(crate) u64);
 

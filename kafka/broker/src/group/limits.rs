@@ -7,8 +7,8 @@ pub(crate) const MEMBER_PROTOCOLS_BYTES_MAX: usize = 16 << 20;
 /// The memory of a member besides its metadata, in bytes: its entries in tables, timers and records.
 pub(crate) const MEMBER_OVERHEAD_BYTES: usize = 1 << 10;
 
-/// Each heartbeat allocates its member id anew. The member table, the index of partition owners and the timers may each
-/// keep another copy.
+/// The copies of a member id that count against the memory limit. Each heartbeat allocates the id anew, and the member
+/// table, the index of partition owners and the timers may each keep another copy.
 pub(crate) const MEMBER_ID_COPIES: usize = 4;
 
 /// Bytes in memory of one protocol of a classic member, besides its name and metadata.
@@ -24,7 +24,8 @@ pub(crate) const OVERSIZED_NAMES_DIVISOR: usize = 4;
 /// The absolute limit on the memory of a coordinator's oversized names.
 pub(crate) const OVERSIZED_NAMES_BYTES_MAX: usize = 32 << 20;
 
-/// The total size of a held heartbeat's ids, whose copies are not charged. A heartbeat with more is not held.
+/// The maximum total size of a held heartbeat's ids, whose copies do not count against any memory limit. A heartbeat
+/// with longer ids is not held.
 pub(crate) const HOLD_IDS_BYTES_MAX: usize = 1 << 10;
 
 /// Estimated bytes in memory of a group without members and offsets, besides its id.
@@ -53,21 +54,22 @@ pub(crate) const ASSIGNED_TOPIC_BYTES: usize = 256;
 /// Estimated bytes in memory of a topic that a regular expression matches.
 pub(crate) const MATCHED_TOPIC_BYTES: usize = 32;
 
-/// The pending members of a group: ids that were sent with MEMBER_ID_REQUIRED and have not joined yet. Each expires
-/// after one session timeout.
+/// The maximum number of pending members in a group: ids that were sent with MEMBER_ID_REQUIRED and have not joined
+/// yet. Each expires after one session timeout.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
 
 /// Bytes that a record takes in a batch besides key and value: length, attributes, deltas and counts, at their longest.
 pub(crate) const RECORD_OVERHEAD_BYTES_MAX: usize = 32;
 
-/// The size of any string in a group's records, in bytes. Their lengths have 16 bits, while flexible requests allow 32.
+/// The maximum size of a string in a group's records, in bytes. A record stores the length in 16 bits, whereas flexible
+/// request versions allow longer strings.
 pub(crate) const RECORD_TEXT_BYTES_MAX: usize = protocol::limits::CLASSIC_STRING_BYTES_MAX;
 
 /// Bytes that a member's id adds to the client's or the instance's own name: a dash and a UUID.
 pub(crate) const MEMBER_ID_SUFFIX_BYTES: usize = 1 + 36;
 
 /// The minimum extension of a join phase in which no member rejoined. Static members keep their group in that phase,
-/// and with a rebalance timeout of 0 the shard would spin on its timer.
+/// and with a rebalance timeout of 0 the join timer would fire in a busy loop.
 pub(crate) const REJOIN_WAIT_MS_MIN: u64 = 1_000;
 
 /// The minimum time between the response to a held heartbeat and the client's next heartbeat. It covers the round-trip
@@ -96,8 +98,8 @@ pub(crate) const SHARE_PARTITION_BYTES: usize = 32;
 /// Milliseconds between a failed initialization of share state and the next attempt.
 pub(crate) const SHARE_INITIALIZE_BACKOFF_MS: u64 = 5_000;
 
-/// Attempts of one share offset reset. Each catches up with one rewind of the state; a repeated request continues from
-/// there.
+/// The maximum attempts of one reset of a share group's offsets. Each attempt catches up with one rewind of the share
+/// state, and a repeated request continues from there.
 pub(crate) const SHARE_RESET_ATTEMPTS_MAX: u32 = 64;
 
 /// Bytes of a regular expression. As in Kafka, it is part of a record's key.

@@ -39,8 +39,8 @@ impl MemberMemory {
 }
 
 /// The memory budget for oversized strings that outlive their clients: group ids, protocol types or transactional ids.
-/// Short ones are not charged, so a client that exhausts this budget does not affect clients with names of regular
-/// size.
+/// Strings of up to 512 bytes do not count against it, so a client that exhausts this budget does not affect clients
+/// with names of regular size.
 #[derive(Debug)]
 pub(crate) struct OversizedNameBudget(MemberMemory);
 

@@ -40,7 +40,7 @@ pub(crate) struct Committed {
 }
 
 impl Committed {
-    /// What its metadata adds to [`OFFSET_BYTES`].
+    /// The memory that the offset's metadata string needs beyond [`OFFSET_BYTES`].
     fn extra_bytes(&self) -> usize {
         self.metadata.len().saturating_sub(OFFSET_METADATA_BYTES)
     }
@@ -65,7 +65,8 @@ impl Slot {
 
     fn replace(&mut self, committed: Committed) {
         self.durable = Some(committed);
-        // The later record wins, so this offset supersedes the pending ("staged") transactional ones.
+        // The later record wins, so this offset supersedes the pending transactional offsets, which the injected bug's
+        // name calls "staged".
         if !marks::injected_bug!("coordinator: let a staged offset win by its marker") {
             self.pending_transactional.clear();
         }
@@ -262,8 +263,8 @@ impl Offsets {
         }
     }
 
-    /// Changes a slot, which is empty if it is new. Every change goes through here, to keep the invariant and the
-    /// charge.
+    /// Changes a slot, which is empty if it is new. Every change goes through here, which removes empty slots and
+    /// updates the memory accounting.
     fn update(&mut self, at: &TopicPartition, change: impl FnOnce(&mut Slot)) {
         let offset_bytes = self.offset_bytes;
         let bytes_of = |slot: &Slot| if slot.is_empty() { 0 } else { slot.bytes(offset_bytes) };

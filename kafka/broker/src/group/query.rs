@@ -90,7 +90,7 @@ pub(crate) enum GroupResult {
 /// One group's part of an OffsetFetch.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetsQuery {
-    /// The request, which must see the earlier commits of its connection.
+    /// The request's connection and sequence number. The fetch must see the earlier commits of that connection.
     pub(crate) origin: Origin,
     /// The group id.
     pub(crate) group: GroupId,

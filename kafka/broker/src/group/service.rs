@@ -41,7 +41,7 @@ pub(crate) enum GroupEvent {
 enum Waiting {
     /// The client itself.
     Request(Origin, Header),
-    /// The shard that serves a DeleteGroups request, and waits for the result of this one of its groups.
+    /// The shard that serves a DeleteGroups request, and waits for the result of deleting this group.
     Delete(ReplyTo, GroupId),
 }
 
@@ -111,7 +111,7 @@ impl Groups {
         }
     }
 
-    /// Serves one group's part of a request. `None`: the result comes as [`GroupEvent::QueryResult`].
+    /// Serves one group's part of a request. Returns `None` if the result comes later, as [`GroupEvent::QueryResult`].
     pub(crate) fn query(&mut self, now: Now, ticket: ReplyTo, query: GroupQuery) -> Option<GroupResult> {
         let result = match query {
             GroupQuery::Fetch(query) => return self.fetch_offsets_in_order(ticket, query),

@@ -119,7 +119,7 @@ impl Group {
         }
     }
 
-    /// The memory charged to the member with this instance id, or else this member id.
+    /// The memory reservation of the member with this instance id, or else this member id.
     pub(crate) fn charge_of(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Charge> {
         match &self.kind {
             GroupKind::OffsetsOnly => None,
@@ -131,7 +131,7 @@ impl Group {
         }
     }
 
-    /// Charges all members for their current metadata, after a load or a conversion.
+    /// Counts all members' current metadata against the memory limit, after a load or a conversion.
     pub(crate) fn charge_all_to(&mut self, memory: &MemberMemory) {
         match &mut self.kind {
             GroupKind::OffsetsOnly => {}

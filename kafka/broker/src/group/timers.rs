@@ -9,13 +9,14 @@ pub(crate) enum Timer {
     /// The session timeout of a member, or of a pending member that has only been given its id.
     Session(GroupId, MemberId),
     /// The rebalance timeout of a member of a modern group, within which it must revoke partitions or tasks. A classic
-    /// member of a consumer group must rejoin within it.
+    /// member of a consumer group must rejoin within the same timeout.
     Rebalance(GroupId, MemberId),
     /// The deadline by which a classic member of a consumer group must send SyncGroup.
     MemberSync(GroupId, MemberId),
-    /// The end of the hold of a heartbeat that has nothing to report.
+    /// The end of a heartbeat hold (`hold.rs`): the member gets a response that reports no change.
     Hold(GroupId, MemberId),
-    /// The deferred target assignment of a modern group is due.
+    /// The minimum interval between two target assignments of a modern group (KIP-1263) has passed, so the next one is
+    /// due.
     Assign(GroupId),
     /// The end of the join phase of a classic rebalance.
     Join(GroupId),

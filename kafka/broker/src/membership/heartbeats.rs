@@ -1,7 +1,7 @@
 //! Registration, heartbeats, and the publication of committed metadata to the shards.
 //!
 //! A broker never acts on an image from before its registration, because the partition leaderships in such an image
-//! were given to a previous process.
+//! were given to the broker's previous process.
 
 use super::{Context, Membership, MembershipCall};
 use crate::cluster::health::NodeHealth;
@@ -45,7 +45,8 @@ impl Membership {
             return;
         }
 
-        // In a single-node cluster, the controller registers the broker in its first batch.
+        // A single-node cluster needs no registration request or heartbeats: its controller registers the broker
+        // directly, in `leader_changed`.
         let needs_session =
             controller.map_or_else(|| self.replica.image().has_peers(), |it| lifecycle.needs_session(it.newest()));
         let controller = self.replica.controller().map(|(_, at)| at);
@@ -96,8 +97,8 @@ impl Membership {
                 tracing::warn!("{}. {meanwhile}{hints}", NO_CONTROLLER);
             }
         }
-        // While no leader is known, heartbeats still go to the last one: this node may be the only one that has lost
-        // contact with that leader.
+        // While no leader is known, heartbeats still go to the last known leader: this node may be the only one that
+        // has lost contact with that leader.
         if controller.is_some() && controller != self.controller {
             cx.links.disconnect(&|_, channel| channel == Channel::Heartbeats);
             lifecycle.request_heartbeat();
@@ -112,8 +113,9 @@ impl Membership {
                 lifecycle.heartbeat_request(image, cluster, applied, health, self.watchdog.latency_ms(timer.now_ms));
             let heartbeat = super::clock::with_clock_reading(heartbeat, self.clock.reading(self.system));
             // Each log directory has a generation counter, which every periodic test write increments. The counters let
-            // the controller detect a directory that was restored from an old copy. A single node sends none: its
-            // metadata log would be restored together with its partitions, and reveal nothing.
+            // the controller detect a directory that was restored from an old copy. A single-node cluster sends no
+            // counters: its metadata log would be restored together with its partitions, so the counters would always
+            // match.
             let flushed = image.has_peers().then(|| lifecycle.probe_files.flushed(&cluster.directory_ids));
             let heartbeat = super::clock::with_field(heartbeat, move |body| {
                 tags::append(tags::DIRECTORY_GENERATIONS, body, FIXED_BYTES, &flushed.unwrap_or_default().encode());
@@ -146,8 +148,9 @@ impl Membership {
         }
     }
 
-    /// Records whether this node's backup password is wrong. If that has changed, the controller registers again, so
-    /// that all nodes can report it. Returns whether it has changed.
+    /// Records whether this node has the wrong password for the cluster's encrypted backup in object storage. The flag
+    /// travels in the ControllerRegistration request, so a change causes a new registration, which lets all nodes
+    /// report the problem. Returns whether the flag has changed.
     pub(crate) fn report_backup_password(&mut self, is_wrong: bool) -> bool {
         let has_changed = std::mem::replace(&mut self.lifecycle.has_wrong_backup_password, is_wrong) != is_wrong;
         if has_changed {
@@ -172,8 +175,8 @@ impl Membership {
             return Ok(None);
         }
         let is_current = self.replica.quorum.has_caught_up() && committed.metadata_version() > 0;
-        // Unsupported feature levels are fatal only in a cluster of several nodes. A single node can run without the
-        // features that it inherited from Kafka.
+        // Unsupported feature levels are fatal only in a cluster of several nodes. A single node that has taken over
+        // Kafka's log directories can ignore the Kafka features that it does not support.
         if is_current && committed.has_peers() {
             check_levels(committed)?;
             if is_first {
@@ -188,8 +191,8 @@ impl Membership {
         }
         let image = Arc::new(committed.with_controller_and_health(controller, health.clone()));
 
-        // Auto-join does not add a voter again that was removed. The exceptions are a node whose disk was replaced, and
-        // a node that is no longer decommissioned.
+        // Auto-join normally does not add a removed voter again. There are two exceptions: a node whose disk was
+        // replaced, and a node whose decommissioning was cancelled.
         let is_decommissioned = |image: &MetadataImage| image.decommissioned_brokers().contains(&cx.settings.node_id);
         let can_auto_join = cluster.auto_join && !is_decommissioned(&image);
         let replaces_disk = is_first && !is_decommissioned(&image) && self.has_replaced_voters_disk(cluster);
@@ -205,8 +208,8 @@ impl Membership {
                      role, or run `ringlog kafka-metadata-quorum remove-controller`"
                 );
             }
-            // Auto-join replaces any voter entry with this node's id. So it waits for this node's registration, which
-            // proves that no other running process has that id.
+            // Auto-join replaces any voter entry with this node's id. So auto-join starts only after this broker's
+            // registration, which proves that no other running process has that id.
             if can_auto_join {
                 self.replica.quorum.join(cx.now.into());
             }
@@ -227,8 +230,9 @@ impl Membership {
         Ok(Some(image))
     }
 
-    /// Whether this node is a voter under another directory id, and may replace that entry. The operator has made it a
-    /// voter, so only an explicit `controller.quorum.auto.join.enable=false` forbids that.
+    /// Whether the voter set lists this node with another directory id, which means that its disk was replaced, and the
+    /// node may replace that voter entry. The operator has made this node a voter, so only an explicit
+    /// `controller.quorum.auto.join.enable=false` forbids the replacement.
     fn has_replaced_voters_disk(&self, cluster: &ClusterSettings) -> bool {
         let settings = self.replica.image().settings();
         let own = cluster.directory_ids.get(cluster.metadata_directory);
@@ -253,7 +257,8 @@ fn voter_directories_hint(voters: &VoterSet) -> String {
     )
 }
 
-/// The controller sets some cluster-wide defaults automatically, and those override the brokers' properties files.
+/// Warns of settings in this broker's properties file that have no effect, because the controller has automatically set
+/// a cluster-wide default that overrides them.
 fn warn_of_overridden_settings(image: &MetadataImage) {
     let (layers, none) = (image.layers(), Values::new());
     // The controller copies retention settings to the cluster-wide defaults only when a second broker joins.
@@ -269,16 +274,17 @@ fn warn_of_overridden_settings(image: &MetadataImage) {
     }
 }
 
-/// Whether this node is one of several voters, but is configured as a single node that needs no format step.
+/// Whether this node is one of several voters, although its configuration names no other controller. After losing its
+/// disk, such a node would format a new one and create a second cluster.
 fn lists_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
     let mut named = cluster.voters.values().chain(&cluster.bootstrap_servers);
     image.quorum().voters().len() > 1
         && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))
 }
 
-/// Whether all brokers report their replicas' log ends to the controller, but eligible leader replicas (KIP-966) are
-/// disabled. Only that feature level then keeps the controller from electing partition leaders by comparing logs. A
-/// cluster that was migrated from Kafka keeps the feature levels that it had.
+/// Whether electing partition leaders by comparing their replicas' logs (`controller/compare.rs`) is disabled only
+/// because the feature level for eligible leader replicas (KIP-966) is 0. That can happen after a migration from Kafka,
+/// which keeps the feature levels.
 fn lacks_log_comparison(image: &MetadataImage) -> bool {
     !image.has_elr()
         && image.brokers().len() > 1

@@ -47,7 +47,8 @@ type Context<'a> = crate::cluster::context::Context<'a, MembershipCall>;
 pub(crate) enum MembershipCall {
     Quorum(raft::RequestId, ApiKey),
     Registration,
-    /// The registration of a node that has the same id as the active controller at this address.
+    /// The BrokerRegistration of a node that has the same `node.id` as the active controller at this address. The node
+    /// exits after the response.
     DuplicateRegistration(Address),
     ControllerRegistration,
     Heartbeat,
@@ -73,7 +74,8 @@ pub(crate) enum MembershipEvent {
     Failed(String),
 }
 
-/// After each input or command, call [`Membership::poll_event`] until it returns `None`.
+/// The cluster membership of one node. After each input or command, call [`Membership::poll_event`] until it returns
+/// `None`.
 #[derive(Debug)]
 pub(crate) struct Membership {
     replica: MetadataReplica,
@@ -84,7 +86,8 @@ pub(crate) struct Membership {
     neighbours: Neighbours,
     /// Detects clock skew between this node and the majority of the cluster.
     clock: ClockWatch,
-    /// The system's monotonic and wall-clock time in this iteration of the event loop.
+    /// The time of this event loop iteration according to the operating system. Elsewhere, the wall-clock time may be
+    /// corrected to the cluster's time.
     system: Now,
     /// The end and `kraft.version` of a corrupt metadata log that is being fetched again. Otherwise both are zero.
     log_before_corruption: (OffsetAndEpoch, i16),
@@ -93,7 +96,7 @@ pub(crate) struct Membership {
     request_count: u64,
     /// The quorum's epoch as of the last handled effect.
     epoch: LeaderEpoch,
-    /// The last known leader. It is kept while there is none.
+    /// The last known leader. The value stays while the quorum has no leader.
     last_leader: Option<i32>,
     /// The controller's change that is appended but not committed, and its end offset.
     uncommitted: Option<(ChangeTicket, Offset)>,
@@ -112,9 +115,9 @@ pub(crate) struct Membership {
     /// When the next warning that there is no active controller is due.
     warn_ms: u64,
     is_leaving_quorum: bool,
-    /// A forced recovery (`ringlog cluster recover`), as the surviving controller runs it.
+    /// The state of a forced recovery (`ringlog cluster recover`), if this node is the surviving controller.
     recovering: recovery::Recovering,
-    /// The upload of this node's newer metadata to that controller.
+    /// The upload of this node's newer metadata to the surviving controller of a forced recovery.
     recovery_upload: recovery_upload::RecoveryUpload,
     /// Detects quorum requests from nodes with conflicting metadata or a duplicate node id.
     sender_checks: sender_checks::SenderChecks,
@@ -164,7 +167,8 @@ impl Membership {
         })
     }
 
-    /// Takes over the state that the previous process left. It must precede any other call. See
+    /// Takes over the state that this node's previous process stored: the contents of the disk probe files, and the
+    /// committed log end. Call it before any other method. See
     /// [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
     pub(crate) fn adopt_previous_run(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
         self.lifecycle.probe_files = ProbeFiles::new(probe_contents);

@@ -1,5 +1,6 @@
-//! Probes of this node's log directories and [neighbours](crate::cluster::neighbours), and the node health derived from
-//! them.
+//! Runs this node's two kinds of health probes, and derives the node's health from them. A disk probe is a periodic
+//! test write to a log directory. A network probe is an ApiVersions request to a
+//! [neighbour](crate::cluster::neighbours), which is a broker with an adjacent id.
 
 use super::{Context, Membership, MembershipCall};
 use crate::cluster::health::{DirHealth, NodeHealth, Probed};
@@ -35,7 +36,8 @@ impl Membership {
             self.lifecycle.probe_files.confirm(dir);
         }
 
-        // Without a configured quorum, it is unknown which directory holds the metadata log.
+        // A node without a configured quorum has no directory ids, and does not know which directory holds the metadata
+        // log. Free space in any directory then counts.
         if (usize::from(dir.0) == cluster.metadata_directory || cluster.directory_ids.is_empty())
             && matches!(result, Probed::Written(volume) if volume.usable_bytes >= LOG_SPACE_BYTES)
         {
@@ -49,7 +51,8 @@ impl Membership {
         // If no other broker could take over, a directory that cannot be written stays online for reads.
         let stays_online = match result {
             Probed::Failed(_) => !self.replica.image().has_peers(),
-            // New logs would be created under the empty path, unless the metadata log is gone too, which prevents that.
+            // The directory was unmounted, moved or deleted. It stays online only if it is the only directory. The
+            // metadata log is then gone too, so no new partition can be created under the empty path.
             Probed::Gone(_) => !self.replica.image().has_peers() && self.watchdog.dirs().count() == 1,
             _ => false,
         };
@@ -73,7 +76,8 @@ impl Membership {
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) -> NodeHealth {
-        // On slow disks an election takes a long time, which does not mean that this node is isolated.
+        // While disks are slow an election takes longer, so allow more time before concluding that this node has lost
+        // contact with the controller.
         let mut health = self.watchdog.health();
         let is_merely_slow = health.is_slow && !health.has(DirHealth::Hanging);
         let election_ms = if is_merely_slow { 2 * self.replica.quorum.timeout_extension_ms() } else { 0 };

@@ -1,5 +1,5 @@
-//! Hosts the quorum on shard 0: its requests and disk operations, and the controller that exists while this node is the
-//! leader.
+//! Hosts the Raft state machine (`raft::Quorum`) on shard 0: its requests and disk operations, and the controller that
+//! exists while this node is the leader.
 //!
 //! To follow a controller election, read `poll_event`, which executes the quorum's effects, and then `leader_changed`,
 //! which creates the controller on the winner. Three safeguards that KRaft does not have also hook in here. An election
@@ -9,7 +9,8 @@
 //!   read the `SenderInfo`, a tagged field that describes the sender of a request.
 //! - Duplicate detection (`sender_checks.rs`, `controller/duplicates.rs`) rejects a second process with one `node.id`.
 //! - Forced recovery (`recovery.rs`, `recovery_upload.rs`) rebuilds a quorum that has lost its majority from one
-//!   surviving controller, after `ringlog cluster recover`. A node with newer metadata uploads it to that controller.
+//!   surviving controller, after `ringlog cluster recover`. A node with newer metadata uploads that metadata to the
+//!   surviving controller.
 
 use super::sender_checks::COMMITTED_METADATA_CONFLICT;
 use super::{Context, Membership, MembershipCall, MembershipEvent};
@@ -45,11 +46,13 @@ impl Membership {
         cx.wake();
     }
 
-    /// The `kraft.version` to report. It is known before anything is committed.
+    /// The `kraft.version` to report in ApiVersions responses. It comes from the log rather than from the committed
+    /// metadata, so it is known before anything is committed.
     pub(crate) fn kraft_version(&self, cluster: &ClusterSettings) -> i16 {
         let quorum = self.quorum();
-        // While a corrupt metadata log is being fetched again, report the version that it had. Given version 0, a node
-        // with an empty log would consider itself a static voter.
+        // While a corrupt metadata log is being fetched again, report the version that the log had before. Otherwise
+        // this node would report version 0, from which a joining node with an empty log would conclude that it is a
+        // static voter.
         let (log_end_before_loss, lost_version) = self.log_before_corruption;
         let version = if quorum.log_end() < log_end_before_loss { lost_version } else { quorum.kraft_version() };
         version.max(cluster.voters_are_in_log.into())
@@ -126,8 +129,8 @@ impl Membership {
         self.replica.last_snapshot().map(|(id, bytes)| ClusterEffect::StoreSnapshot(id, bytes))
     }
 
-    /// Appends a controller change to the log. If the quorum does not accept all of it, this node resigns, and the next
-    /// controller starts from what the log has.
+    /// Appends a controller change to the log. If the quorum does not accept all of its batches, this node resigns, and
+    /// the next controller starts from what the log has.
     pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8], from: &Controller) {
         let (applied, next) = (self.replica.image().end_offset(), from.newest());
         let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
@@ -174,7 +177,9 @@ impl Membership {
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) -> bool {
-        // Without sessions to expire, the remaining work needs no timer, and can wait until the shard wakes anyway.
+        // A single-node cluster has no broker sessions to expire. Its remaining tasks are not worth waking an idle
+        // shard for, so they use a temporary timer whose deadline is discarded, and run when the shard next wakes for
+        // another reason.
         let has_sessions = self.lifecycle.needs_session(controller.newest());
         let timer = if has_sessions { timer } else { &mut Timer::new(now) };
         if !timer.is_due(controller.sessions.deadline_ms()) {
@@ -191,13 +196,13 @@ impl Membership {
             tracing::warn!("fencing broker {id}: its heartbeats have stopped");
         }
         plan.fence_together(&expired);
-        // Each log directory has a generation counter that increases while its broker runs. Store the values that the
-        // expired brokers last reported. A lower counter at a later registration reveals a directory that was restored
-        // from an old copy.
+        // Each log directory has a generation counter (`controller/generations.rs`) that increases while its broker
+        // runs. Store the values that the expired brokers last reported. A lower counter at a later registration
+        // reveals a directory that was restored from an old copy.
         expired.iter().for_each(|id| controller.generations.store(&mut plan, *id));
         controller.generations.store_if_due(&mut plan, timer.now_ms);
         plan.run_unclean_recovery(&mut controller.replica_log_reports, &controller.sessions, timer.now_ms);
-        // Record the processes with a duplicate node id.
+        // Write the newly detected processes with a duplicate `node.id` to the metadata.
         self.record_duplicates(&mut plan, &mut controller.rejected_registrations, timer.now_ms);
         controller.rejected_registrations.expire(&mut plan, timer.now_ms);
         timer.wake_at(controller.sessions.deadline_ms());
@@ -287,16 +292,17 @@ impl Membership {
                          other with an empty directory: it joins",
                         cx.settings.cluster_id.as_deref().unwrap_or_default()
                     ),
-                    // This node advertises the leader's address, and would send its followers there once elected. Static
-                    // voters are not affected, because their configured addresses override the advertised ones.
+                    // This node advertises the same address as the leader. If this node were elected, its followers
+                    // would connect to the wrong process, so the error is fatal. Static voters are not affected,
+                    // because the addresses in `controller.quorum.voters` override the advertised ones.
                     AlarmKind::RequestRejected(at, ErrorCode::DuplicateVoter) if cluster.voters.is_empty() => {
                         let why =
                             format!("advertised.listeners: {at} is the active controller's address; use this node's");
                         return Some(MembershipEvent::Failed(why));
                     }
-                    // The leader has this node's id. If this node is a broker, it sends BrokerRegistration to that
-                    // leader anyway. The controller learns of the duplicate id from the request, and rejects this
-                    // process from then on.
+                    // The leader has this node's id. If this node is a broker, it sends one BrokerRegistration to that
+                    // leader before it exits. The controller learns of the duplicate id from the request, and rejects
+                    // this process from then on.
                     AlarmKind::DuplicateNodeId(at) if cluster.is_broker => {
                         let call = self.lifecycle.registration_request(
                             self.replica.image(),
@@ -336,7 +342,8 @@ impl Membership {
         let leader = leader_id?;
         let predecessor = self.last_leader.replace(leader);
         if predecessor.is_none() && leader != cx.settings.node_id {
-            // After a restart the leader may come from `quorum-state`, so this node may not have heard from it yet.
+            // The first leader that this process knows of may have been read from `quorum-state`, and may no longer be
+            // active. So the message reports only a past election.
             tracing::info!("this node follows node {leader}, which was elected controller in epoch {epoch}");
         } else if predecessor != leader_id && cluster.has_quorum_address() {
             tracing::info!("node {leader} is the active controller, in epoch {epoch}");

@@ -1,9 +1,9 @@
-//! The controller's side of an unfinished [recovery](crate::metadata::recovery). The other nodes' side is in
-//! `recovery_upload`.
+//! The surviving controller's side of an unfinished [forced recovery](crate::metadata::recovery). The other nodes' side
+//! is in `recovery_upload`.
 //!
 //! The survivor, which is the controller that the operator ran `ringlog cluster recover` on, does not become a
 //! candidate until it has [the newest log](crate::cluster::newest_log). A node with a newer log that appears later is
-//! rejected, because the quorum's ordinary response would make it truncate that log.
+//! rejected, because the quorum's ordinary response would make that node truncate its log.
 
 use super::Membership;
 use super::recovery_upload::{NEWER_METADATA_REJECTED, NEWER_METADATA_WANTED};
@@ -23,18 +23,20 @@ use std::collections::BTreeMap;
 
 /// The interval between warnings that name the same nodes.
 const WARN_INTERVAL_MS: u64 = 60_000;
-/// Logs that are this many epochs apart are from before and after an earlier recovery.
+/// A forced recovery raises the epoch by 1,000. So two log ends that are at least this many epochs apart are from
+/// before and after an earlier recovery.
 const EPOCHS_APART: i32 = 500;
 
 /// What a controller knows about a forced recovery, beyond the committed metadata.
 #[derive(Debug, Default)]
 pub(super) struct Recovering {
-    /// The search for the newest log, and the metadata at the end of this node's log.
+    /// The search for the newest log, and the metadata at the end of this node's log. `None` once the search is over.
     search: Option<(Search, MetadataImage)>,
     /// The recovery record at the end of the log, and that end offset. A new leader serves fetches before it has
-    /// applied the record, and uses this until then.
+    /// applied the record, and uses this copy until then.
     logged: Option<(Recovery, i64)>,
-    /// Whether each node's latest fetch was rejected, since the last call of `record_nodes_with_newer_metadata`.
+    /// Whether each node's latest fetch was rejected because the node has newer metadata.
+    /// `record_nodes_with_newer_metadata` takes the entries.
     is_ahead_by_node: BTreeMap<i32, bool>,
     /// The nodes that the last warning asked the operator to start, and when the warning is repeated.
     warned: (Vec<i32>, u64),
@@ -52,9 +54,10 @@ impl Membership {
         self.recovering.logged = Some((recovery, image.end_offset()));
     }
 
-    /// Another node knows that the log is committed up to `end`. If the survivor lacks those records although its log
-    /// ends later, it was restored from a backup and has been the leader since. The other node's log then takes
-    /// precedence.
+    /// Handles another node's report that the log is committed up to `end`. If the surviving controller lacks those
+    /// records although its log ends later, that controller was restored from a backup and has been the leader since.
+    /// Lowering `included`, the log end that the recovery has kept, then makes the other node's log count as the newer
+    /// one.
     pub(super) fn observe_committed_end_in_recovery(&mut self, end: OffsetAndEpoch) {
         let Some((Search { recovery, .. }, _)) = &mut self.recovering.search else { return };
         if end <= recovery.included

@@ -1,5 +1,6 @@
-//! A node's side of a [recovery](super::recovery) whose survivor has older metadata. The node sends its own metadata to
-//! the survivor, or keeps it and waits.
+//! The other nodes' side of a [forced recovery](super::recovery). A node that has newer metadata than the surviving
+//! controller uploads that metadata. If the controller no longer accepts uploads, the node keeps its metadata and
+//! waits.
 
 use super::{Context, Membership, MembershipCall};
 use crate::Chunk;
@@ -92,7 +93,7 @@ impl Membership {
         );
     }
 
-    /// Continues or ends the transfer. After a failure, the survivor requests the metadata again.
+    /// Continues or ends the transfer. After a failure, the surviving controller requests the metadata again.
     pub(super) fn on_recovery_chunk_response(&mut self, now: Now, outcome: &Outcome<impl Chunk>) {
         let is_accepted =
             outcome.read(FetchSnapshotResponse::decode).is_ok_and(|it| it.error_code == ErrorCode::None.code());

@@ -4,14 +4,15 @@
 //!
 //! | The sender | Result |
 //! |---|---|
-//! | addresses this node as a voter, but this node has just started as its own cluster (*) | This node exits |
+//! | addresses this node as a voter, but this node has just created a single-node cluster (*) | This node exits |
 //! | has a log of another [origin](crate::cluster::provenance::LogOrigin) | It is rejected, and keeps its log |
 //! | knows of committed records that this leader lacks | It is rejected, and keeps its log |
 //! | knows of committed records that this voter lacks | [No vote without them](raft::Quorum::learn_committed) |
-//! | is a rejected [duplicate](crate::controller::duplicates) | It can fetch, but gets no vote and does not count |
+//! | is a rejected [duplicate](crate::controller::duplicates) | It can fetch, but gets no vote and does not count towards a majority |
 //! | may be a duplicate | It cannot change the voter's address yet |
 //!
-//! (*) Only if this node has the sender's cluster id, or no topics.
+//! (*) That happens when a voter restarts with an empty disk and formats it. The check applies only if this node has
+//! the sender's cluster id, or no topics.
 
 use super::Membership;
 use crate::Chunk;
@@ -29,18 +30,19 @@ use protocol::{ErrorCode, Uuid};
 use raft::{OffsetAndEpoch, ReplicaKey};
 use std::collections::BTreeMap;
 
-/// The top-level error for a node whose committed metadata the receiver lacks. It is sent only to nodes that understand
-/// it.
+/// The top-level error with which a node rejects a sender whose committed metadata it lacks. Kafka has no such error,
+/// so Ringlog reuses a code that the quorum's APIs never return. Only senders that attach a `SenderInfo` get it.
 pub(super) const COMMITTED_METADATA_CONFLICT: ErrorCode = ErrorCode::InconsistentTopicId;
 
-/// For this long after startup, a single node exits if it is addressed as a voter. Running peers send a request within
-/// one second.
+/// For this long after startup, a single-node cluster exits if another node addresses it as a voter
+/// (`has_created_second_cluster`). If the node has former peers that are running, they send a request within one
+/// second.
 const NEW_CLUSTER_MS: u64 = 10_000;
 const WARN_INTERVAL_MS: u64 = 60_000;
 /// A metadata conflict is reported for this long after a controller last rejected this node. The node retries far more
 /// often than that, so a lasting conflict is reported without gaps.
 const CONFLICT_MS: u64 = 15_000;
-/// The maximum number of duplicates that wait for the controller's periodic tasks.
+/// The maximum number of detected duplicate processes that wait for `record_duplicates` to write them to the metadata.
 const DETECTED_DUPLICATES_MAX: usize = 64;
 
 /// The result of checking a request's sender.
@@ -54,16 +56,18 @@ pub(crate) enum SenderVerdict {
 
 #[derive(Debug, Default)]
 pub(super) struct SenderChecks {
-    /// The log end that a previous process knew to be committed.
+    /// The committed log end that this node's previous process stored on disk.
     pub(super) stored_committed: OffsetAndEpoch,
-    /// The node that knows of the newest committed records that this one lacks.
+    /// The node that has reported the highest committed log end that this node has not reached. Warnings name that
+    /// node.
     pub(super) most_advanced_node: Option<i32>,
     /// This process has been rejected because another running process has the same `node.id`.
     pub(super) is_rejected_as_duplicate: bool,
-    /// The process that fetches under each node id, to detect duplicates. Used only while this node is the leader.
+    /// The incarnation id of the process that fetches under each node id, to detect duplicates. Used only while this
+    /// node is the leader.
     pub(super) fetchers_by_node_id: FetchersByNodeId,
-    /// The duplicates that have fetched since the controller's last periodic tasks, each with the processes that have
-    /// used its log directory.
+    /// The duplicate processes that `record_duplicates` has yet to write to the metadata, by incarnation id. Each comes
+    /// with the incarnation ids that have used its log directory, if those are known.
     detected_duplicates: BTreeMap<Uuid, (Duplicate, Vec<Uuid>)>,
     started_ms: u64,
     /// When a controller last rejected this node with [`COMMITTED_METADATA_CONFLICT`].
@@ -217,7 +221,8 @@ impl Membership {
         }
     }
 
-    /// On the leader, detects a duplicate of a dedicated controller. Duplicate brokers are detected when they register.
+    /// On the leader, detects a second process with the `node.id` of a controller-only node, from the Fetch requests of
+    /// the two. Duplicate brokers are detected when they register.
     fn detect_duplicate_controller(
         &mut self,
         now: Now,
@@ -266,8 +271,8 @@ impl Membership {
         }
     }
 
-    /// Writes the detected processes with a duplicate node id to the metadata. The active controller never counts as a
-    /// duplicate: if it was once rejected, the operator has since forced a recovery of the quorum on it.
+    /// Writes the detected processes with a duplicate node id to the metadata. Also removes this node from that list: a
+    /// rejected process can have become the active controller only because the operator ran a forced recovery on it.
     pub(super) fn record_duplicates(&mut self, plan: &mut Plan, rejected: &mut RejectedRegistrations, now_ms: u64) {
         for (duplicate, earlier) in std::mem::take(&mut self.sender_checks.detected_duplicates).into_values() {
             rejected.reject(plan, duplicate, &earlier, now_ms);

@@ -1,7 +1,8 @@
-//! The one place where the core and its features meet.
+//! The only interface between the partition *core*, which handles produce, fetch and replication, and the optional
+//! *features*: tiering, backup, audits, repair and regions.
 //!
-//! A feature is a machine with its own state, which borrows the shard's [`Replicas`] for one call. It cannot name
-//! [`Partitions`] or another feature's machine; `xtask/src/layering/partition.rs` checks that.
+//! A feature is a state machine with its own state, which borrows the shard's [`Replicas`] for one call. It cannot name
+//! [`Partitions`] or another feature's state machine; `xtask/src/layering/partition.rs` checks that.
 //!
 //! ```text
 //!              report(Change), with_*()
@@ -26,7 +27,7 @@ use crate::store::Storage;
 use tiering::request::Failure;
 use tiering::task::Reply;
 
-/// The features' state. The core may read some of it, but changes it only through their machines.
+/// The features' state. The core may read some of it, but changes it only through the features' state machines.
 #[derive(Debug)]
 pub(super) struct Features<C> {
     tiering: ShardTiering,
@@ -69,7 +70,8 @@ impl<C> Features<C> {
     }
 }
 
-/// Borrows the fields one by one, so that a feature's state can be borrowed beside them.
+/// Builds a [`Replicas`] from the individual fields of [`Partitions`], so that a feature's state can be borrowed at the
+/// same time.
 macro_rules! replicas {
     ($core:ident) => {{
         debug_assert!($core.follow_ups.is_empty(), "an earlier call has left {:?}", $core.follow_ups);
@@ -180,7 +182,7 @@ impl<S: Storage> Partitions<S> {
                 self.with_tiering(|tiering| tiering.handle_result(call, key, response(result)))
             }
             RemoteCall::Read(call) => {
-                // A search that the result continues may queue another lookup.
+                // The result may continue a search by timestamp, which may queue another lookup.
                 self.with_tier_reads(|reads| reads.handle_result(call, response(result)));
                 self.with_tier_reads(|reads| reads.send_lookups());
             }
@@ -196,14 +198,16 @@ impl<S: Storage> Partitions<S> {
 
     /// Handles storage's repair events, and starts what is due. Returns the fetches to send.
     pub(crate) fn drive_repairs(&mut self, now: Now, image: &MetadataImage, timer: &mut Timer) -> Vec<RepairFetch> {
-        // The end of a pass restarts replays. An inspection comes after them, because they may find more damage.
+        // A *pass* is one attempt to repair a replica. The end of a pass restarts the replays of that log. The
+        // replica's inspection for corruption advances only afterwards, because a replay may find more corruption.
         while let Some((key, result)) = self.with_repairs(|repairs| repairs.poll_ended_pass(now, image)) {
             self.with_repairs(|repairs| repairs.advance_inspection(key, &result));
         }
         self.with_repairs(|repairs| repairs.drive(now, image, timer))
     }
 
-    /// The list is taken first, so that a follow-up's own follow-ups run before the next one.
+    /// Runs the queued follow-up work. The queue is emptied first, so that the work that one follow-up queues runs
+    /// before the next follow-up.
     #[inline]
     fn run_follow_ups(&mut self) {
         if self.follow_ups.is_empty() {

@@ -37,7 +37,7 @@ struct PendingChange {
 pub(crate) struct ControllerHost<C> {
     /// The active controller. It exists only on shard 0, while this node leads the quorum.
     pub(super) controller: Option<Controller>,
-    /// The headers of the envelopes whose requests are being served.
+    /// The headers of the Envelope requests (KIP-590) whose forwarded requests are being served.
     pub(crate) envelopes: FxHashMap<Origin, Header>,
     /// Why the metadata log cannot be used.
     pub(super) failure: Option<String>,
@@ -156,9 +156,10 @@ impl<S: Storage> Broker<S> {
         self.request_topics(&[name.to_owned()], &[], None);
     }
 
-    /// Registers the topics in `found` that the metadata lacks, with their previous configurations, and gives internal
-    /// topics their required cleanup policy. Names that are taken are skipped. `producer_id` is the highest in any log,
-    /// so that no id in use is assigned again.
+    /// Imports the topics that a single node has found in its log directories. Registers those in `found` that the
+    /// metadata lacks, with their previous configurations, and gives internal topics their required cleanup policy.
+    /// Names that are taken are skipped. `producer_id` is the highest in any log, so that no id in use is assigned
+    /// again.
     ///
     /// Returns the ids of the new topics, which appear in a later image. Call it on shard 0, once [`Broker::is_ready`].
     pub fn take_over(&mut self, found: &TakeOver, producer_id: Option<i64>) -> Vec<Uuid> {
@@ -235,7 +236,8 @@ impl<S: Storage> Broker<S> {
         if self.await_backup(request, planner) { Ok(()) } else { self.stage_change(request, planner) }
     }
 
-    /// Returns whether this request, a deletion, must wait until the backup has written a restore point.
+    /// Returns whether this request must wait. A topic deletion waits until the backup has written a restore point that
+    /// includes the topic's last records, and later changes of topics queue behind that deletion.
     fn await_backup(&mut self, request: &Request<S::Chunk>, planner: Planner<S::Chunk>) -> bool {
         let ControllerHost { controller: Some(controller), topic_deletions, .. } = &mut self.controller_host else {
             return false;
@@ -323,7 +325,8 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Responds from this node's own image, without writing records. Either the request needs none, or it has failed
-    /// with `rejection`. The planner still runs, to give the response its shape.
+    /// with `rejection`. The request's handler, `planner`, still runs, because it builds the response with one entry
+    /// per requested item.
     pub(super) fn respond_without_controller(
         &mut self,
         request: &Request<S::Chunk>,
@@ -351,8 +354,8 @@ impl<S: Storage> Broker<S> {
         Ok(())
     }
 
-    /// Drops the controller after this node has lost the quorum's leadership. The next controller decides whether its
-    /// uncommitted changes survive.
+    /// Drops the controller after this node has lost the quorum's leadership. Its uncommitted changes survive only if
+    /// the next leader's log has them.
     pub(super) fn resign_controller(&mut self) {
         self.controller_host.controller = None;
         self.controller_host.uncommitted.handle_resignation();

@@ -53,8 +53,8 @@ impl<S: Storage> Broker<S> {
         Ok(())
     }
 
-    /// Whether a request to a coordinator must be retried because a restore is in progress. A consumer that found no
-    /// committed offset would reset its position.
+    /// Whether a request to a coordinator must be retried because the cluster is being restored from a backup. A
+    /// consumer that found no committed offset would reset its position.
     pub(crate) fn awaits_restore(&self, request: &Request<S::Chunk>) -> bool {
         self.image.is_restoring()
             && (request.header.client_id.as_deref() != Some(restore::CLIENT_ID)
@@ -82,7 +82,8 @@ impl<S: Storage> Broker<S> {
         CoordinatorType::Groups.shard(&self.image, group, self.shard_count).unwrap_or(self.shard)
     }
 
-    /// Records that the response to this heartbeat may be held, so that the connection's next request can end the hold.
+    /// Records that the response to this heartbeat may be held like a long poll (`group/hold.rs`), so that the
+    /// connection's next request can end the hold.
     pub(crate) fn track_holdable_heartbeat(&mut self, request: &Request<S::Chunk>, group: &str) {
         if request.client.heartbeat_hold == HeartbeatHold::None || request.origin.shard != self.shard {
             return;

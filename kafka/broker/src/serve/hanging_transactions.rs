@@ -89,7 +89,8 @@ impl HangingTransactions {
     }
 }
 
-/// Whether the coordinator will send the suspect a marker when `transaction` ends.
+/// Whether the suspect belongs to `transaction`, so that the coordinator will send its partition a marker when
+/// `transaction` ends.
 fn is_claimed(
     image: &MetadataImage,
     (key, producer_id, open): &(PartitionKey, i64, OpenTransaction),

@@ -46,7 +46,8 @@ pub enum ShardMessage<C: Chunk> {
     ForwardedResponse { origin: Origin, parts: Vec<ReplyPart<C>> },
     /// Closes the connection of a request, in place of a response. The reason is logged.
     CloseConnection { origin: Origin, reason: String },
-    /// The group coordinator must respond now to the held heartbeat of one of the sender's connections.
+    /// Ends a heartbeat hold (`group/hold.rs`): the group coordinator must respond now to the held heartbeat of the
+    /// sender's connection `conn`. `ending` is the reason.
     EndHeartbeatWait { conn: ConnId, ending: HoldEndReason },
 
     /// A query for the receiver's group coordinator.
@@ -81,9 +82,10 @@ pub enum ShardMessage<C: Chunk> {
     /// The sender's partitions probably have other leaders by now. Disconnecting clients makes them refresh their
     /// metadata.
     DisconnectClients,
-    /// Whether the sender has a replica that awaits repair. Sent when that changes.
+    /// Whether the sender has a corrupt replica that awaits repair. Sent when that changes.
     Damaged(bool),
-    /// Whether a quorum recovery has turned this controller from a voter into an observer. Sent when that changes.
+    /// Whether a forced recovery of the quorum has turned this controller from a voter into an observer. Sent when that
+    /// changes.
     LostVote(bool),
 }
 

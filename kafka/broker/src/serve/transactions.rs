@@ -154,15 +154,15 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Passes verifications to the coordinator, and performs its outputs. Returns whether there was any work. It runs
-    /// in `finish_input`, after the shard has handled an event such as a request, a message or a tick, so that one
-    /// record covers all partitions of a request. One turn of the event loop may handle many events.
+    /// in `finish_input`, after the shard has handled a whole event such as a request, a message or a timer, so that
+    /// one record covers all partitions of a request.
     pub(super) fn drive_transactions(&mut self) -> bool {
         (!self.coordinators.transactions.verifications.is_empty()
             || self.coordinators.transactions.coordinator.may_have_output())
             && self.route_txn_outputs()
     }
 
-    /// Not inlined, because most events leave nothing to do.
+    /// The body of `drive_transactions`. It is not inlined, because after most events there is nothing to do.
     #[inline(never)]
     fn route_txn_outputs(&mut self) -> bool {
         let mut has_acted = !self.coordinators.transactions.verifications.is_empty();

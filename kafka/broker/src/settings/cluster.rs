@@ -1,4 +1,5 @@
-//! What a node of a cluster knows of the static configuration. Whether a file describes one is decided by the `node` crate.
+//! The static configuration of a node's quorum and replication. The `node` crate decides whether a properties file
+//! describes a node of a cluster or a standalone broker.
 
 use super::Typed;
 use crate::config::{Layers, Values};
@@ -8,30 +9,32 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 
-/// Silence after which a broker of ours is fenced, unless `broker.session.timeout.ms` is set.
+/// The default `broker.session.timeout.ms` of a Ringlog broker.
 const SESSION_MS: u64 = 1_500;
-/// Longest time between two heartbeats: a controller of ours counts on it.
+/// The longest interval between two broker heartbeats. A Ringlog controller's short session timeout relies on it.
 const HEARTBEAT_MS_MAX: u64 = 250;
-/// Unless `controller.quorum.fetch.timeout.ms` is set.
+/// The default `controller.quorum.fetch.timeout.ms`.
 const QUORUM_FETCH_MS: u64 = 1_000;
-/// Unless `controller.quorum.election.timeout.ms` is set.
+/// The default `controller.quorum.election.timeout.ms`.
 const ELECTION_MS: u64 = 250;
 
-/// Fetchers of a shard for each leader over QUIC, unless `num.replica.fetchers` is set: a lost packet holds up the partitions of one.
+/// The default number of replica fetchers per shard and leader over QUIC. A lost packet then delays only the partitions
+/// of one fetcher.
 const FETCHERS_OVER_QUIC: u8 = 16;
-/// The same for a follower region's bulk queues. Streams share bandwidth equally, so more of them leave less to the quiet queue.
+/// The default number of fetchers for high-traffic partitions (*bulk queues*) per leader in another region, over QUIC.
+/// Streams share bandwidth equally, so more of them leave less for the fetcher of low-traffic partitions.
 const BULK_QUEUES_OVER_QUIC: u8 = 4;
-/// Each may have two streams, and a connection has 64.
+/// The maximum number of fetchers per leader. Each fetcher may use two QUIC streams, and a connection has 64.
 const FETCHERS_MAX: u8 = 24;
 
 const _: () = assert!(SESSION_MS >= 4 * HEARTBEAT_MS_MAX, "a few late heartbeats fence no broker");
 
-/// Where a controller is reached.
+/// The addresses of a controller listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerListener {
-    /// Where it listens.
+    /// The address that the listener binds to.
     pub bind: SocketAddr,
-    /// What other nodes are told.
+    /// The address that is advertised to other nodes.
     pub advertised: Address,
 }
 
@@ -65,8 +68,9 @@ pub struct ClusterSettings {
     /// `controller.quorum.auto.join.enable`: a controller adds itself to the voters, replacing a voter with the same
     /// node id but another directory id.
     pub auto_join: bool,
-    /// Bootstrapping the quorum requires the votes of all voters. It is set when the nodes format their own disks,
-    /// because a majority that had lost its disks would otherwise bootstrap a second quorum.
+    /// A new cluster's first election, which "founds" the quorum, requires the votes of all voters. It is set when the
+    /// nodes format their own disks, because a majority that had lost its disks would otherwise bootstrap a second
+    /// quorum.
     pub founds_unanimously: bool,
     /// `controller.quorum.*`.
     pub quorum_timeouts: Timeouts,
@@ -106,12 +110,14 @@ impl ClusterSettings {
         self.controller.is_some() || !self.voters.is_empty() || !self.bootstrap_servers.is_empty()
     }
 
-    /// The milliseconds without a request or response after which a peer would have been fenced if it were simply down.
+    /// The milliseconds without a request or response from a peer after which the controller would have fenced that
+    /// peer if it had crashed. A longer silence thus suggests a network partition.
     pub(crate) fn peer_timeout_ms(&self) -> u64 {
         self.session_timeout_ms + self.replica_fetch_wait_max_ms + 1_500
     }
 
-    /// A broker that knows no controller and no folder yet, with the times and sizes of `statics`.
+    /// The settings of a broker without controller addresses or log directories, with the timeouts and sizes from
+    /// `statics`, the static configuration.
     pub fn new(statics: &Values) -> Self {
         let at = Typed(statics);
         let ms = |key| at.number::<u64>(key).max(1);
@@ -158,17 +164,17 @@ impl ClusterSettings {
         }
     }
 
-    /// Among how many fetchers a shard divides the partitions of one leader.
+    /// The number of fetchers among which a shard divides the partitions of one leader.
     pub(crate) fn fetchers_from(&self, layers: Layers<'_>, is_ringlog: bool) -> u8 {
         self.fetchers_or(layers, if is_ringlog { self.default_fetchers() } else { 1 })
     }
 
-    /// The same for a leader that is Ringlog, unless `num.replica.fetchers` is set.
+    /// The number of fetchers for a Ringlog leader if `num.replica.fetchers` is not set.
     pub(crate) fn default_fetchers(&self) -> u8 {
         if self.has_quic_links { FETCHERS_OVER_QUIC } else { 1 }
     }
 
-    /// The same for the busy partitions of a leader in another region.
+    /// The number of fetchers for the high-traffic partitions of a leader in another region.
     pub(crate) fn bulk_queues(&self, layers: Layers<'_>) -> u8 {
         self.fetchers_or(layers, if self.has_quic_links { BULK_QUEUES_OVER_QUIC } else { 1 })
     }

@@ -39,8 +39,8 @@ pub(crate) enum TxnOutput {
 #[derive(Clone, Debug)]
 pub(crate) struct Markers {
     pub(crate) id: TxnId,
-    /// A sequence number for this transaction's set of markers. It tells their results from late
-    /// results for the id's earlier transactions, or from earlier coordinator epochs.
+    /// A sequence number for this transaction's set of markers. It distinguishes the results of these markers from late
+    /// results of the id's earlier transactions or of earlier coordinator epochs.
     pub(crate) marker_sequence: u64,
     /// The id's partition of `__transaction_state`. Its leader epoch is the coordinator epoch.
     pub(crate) state_partition: i32,
@@ -57,7 +57,7 @@ pub(crate) struct Markers {
 /// The transaction coordinator of one shard.
 ///
 /// Load each partition that the shard leads with [`TxnCoordinator::begin_load`], `replay` and `finish_load`. Then, in
-/// each turn of the event loop, pass in operations, call [`TxnCoordinator::handle_timers`] if
+/// each iteration of the event loop, pass in operations, call [`TxnCoordinator::handle_timers`] if
 /// [`TxnCoordinator::next_deadline`] has passed, and drain [`TxnCoordinator::poll`]. Every operation gets exactly one
 /// result.
 #[derive(Debug, Default)]
@@ -68,11 +68,11 @@ pub(crate) struct TxnCoordinator {
     /// The time of the current call.
     pub(super) now: Now,
     pub(super) partitions: BTreeMap<i32, LoadState>,
-    /// Its order is random, so iterate with [`TxnCoordinator::ids_where`].
+    /// The state of each transactional id. The map's order is random, so iterate with [`TxnCoordinator::ids_where`].
     pub(super) entries: HashMap<TxnId, Box<Entry>>,
     /// The separate memory limit for transactional ids of more than 512 bytes.
     pub(super) oversized_names: OversizedNameBudget,
-    /// The shard's share of `transaction.state.bytes.max`.
+    /// The memory limit of this coordinator: the shard's share of `transaction.state.bytes.max`.
     pub(crate) memory: Pool,
     /// The part of `memory` that the partition sets of transactions use.
     pub(super) partition_memory: Pool,

@@ -1,7 +1,8 @@
 //! The state transition that each request causes: Kafka's checks in Kafka's order, as functions without I/O.
 //!
-//! None of these functions is called in the states PrepareCommit and PrepareAbort. Kafka returns
-//! CONCURRENT_TRANSACTIONS in those states, but here the request waits for the transaction to complete.
+//! A transaction is *decided* once it is in PrepareCommit or PrepareAbort. None of these functions is called in the
+//! states PrepareCommit and PrepareAbort. Kafka returns CONCURRENT_TRANSACTIONS in those states, but here the request
+//! waits for the transaction to complete.
 
 use super::operation::{TxnOutcome, TxnRequest, TxnResult};
 use super::settings::TxnSettings;
@@ -144,8 +145,8 @@ fn end_txn(
     let is_retry =
         producer == (txn.producer_id, txn.epoch.wrapping_sub(1)) || txn.has_replaced(producer, context.settings);
     // The previous epoch alone does not prove a retry, because the InitProducerId of a new producer instance also bumps
-    // the epoch. That resets `version` and `last_epoch`, so `was_bumped` is then false, and `check_producer` fences the
-    // old instance.
+    // the epoch. InitProducerId resets `version` and `last_epoch`, so `was_bumped` is then false, and `check_producer`
+    // fences the old instance.
     let was_bumped = txn.version >= TRANSACTION_VERSION_2 || (txn.last_epoch >= 0 && txn.last_epoch == producer.1);
     if bumps_epoch && is_retry && was_bumped {
         return match txn.state {
@@ -158,8 +159,8 @@ fn end_txn(
     }
     txn.check_producer(producer)?;
     match txn.state {
-        // With replication between regions, this cluster becomes read-only in a failover. The region that takes over
-        // aborts all open transactions, so this one must not commit any.
+        // With replication between regions, a failover makes this cluster read-only. The cluster that takes over aborts
+        // all open transactions, so this cluster must not commit any.
         State::Ongoing if is_commit && context.settings.is_read_only => {
             return Ok(fence_and_abort(txn, context).map_or(Decision::NeedsProducerId, Decision::AbortFirst));
         }
@@ -203,8 +204,8 @@ fn prepare_commit_or_abort(
     assert!(!txn.state.is_prepared(), "the outcome of a transaction is decided once");
     assert!(!is_commit || txn.state == State::Ongoing, "only an open transaction commits, not {:?}", txn.state);
 
-    // If the producer id has run out of epochs, the markers still use it, with its last epoch. The next producer id
-    // takes effect once the transaction is complete.
+    // If the producer id has run out of epochs, the markers still use that producer id, with its last epoch. The next
+    // producer id takes effect once the transaction is complete.
     let is_exhausted = version >= TRANSACTION_VERSION_2 && txn.epoch >= context.settings.epoch_max;
     if is_exhausted {
         marks::reached!("coordinator: a producer ran out of epochs");

@@ -27,9 +27,10 @@ pub(super) struct Write {
 pub(super) struct Entry {
     /// Its partition of `__transaction_state`.
     pub(super) partition: i32,
-    /// The state in its last durable record, which is below the high watermark. Markers are sent only for this state.
+    /// The state in its last durable record, that is, its last record below the high watermark. Markers are sent only
+    /// for this state.
     pub(super) durable_state: Option<Transaction>,
-    /// Oldest first. Only the last one may still be unsubmitted.
+    /// The state changes that are not durable yet, oldest first. Only the last one may still be unsubmitted.
     pub(super) writes: VecDeque<Write>,
     /// When the ongoing transaction times out, in monotonic milliseconds.
     pub(super) timeout_deadline_ms: u64,

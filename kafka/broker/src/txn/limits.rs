@@ -1,6 +1,6 @@
 //! The transaction coordinator's limits and timeouts, each with its reason.
 
-/// Estimated bytes in memory of a transactional id without partitions, besides its text.
+/// Estimated bytes in memory of a transactional id without partitions, in addition to the id string.
 pub(crate) const ID_BYTES: usize = 320;
 
 /// Estimated bytes in memory of a transaction's partition: its entry, and its marker once the transaction ends.
@@ -9,9 +9,9 @@ pub(crate) const PARTITION_BYTES: usize = 256;
 /// Estimated bytes of each further copy of that entry, in a record that is being written.
 pub(crate) const PARTITION_COPY_BYTES: usize = 64;
 
-/// A quarter of the memory limit is reserved for the partitions in transactions, and new ids cannot use it.
-/// Transactional ids stay in memory until they expire, by default after days, and new ones must not starve the
-/// transactions of existing ids.
+/// A quarter of the memory limit is reserved for the partitions in transactions, and new transactional ids cannot use
+/// that part. Transactional ids stay in memory until they expire, by default after days, and new ids must not starve
+/// the transactions of existing ids.
 pub(crate) const PARTITION_MEMORY_DIVISOR: usize = 4;
 
 /// A record's key stores the id's length in 16 bits.
@@ -21,7 +21,8 @@ pub(crate) const ID_BYTES_MAX: usize = i16::MAX as usize;
 pub(crate) const HOLD_MS: u64 = 500;
 
 /// How long a CompleteCommit or CompleteAbort record is deferred. If the id's next transaction begins within this time,
-/// its first record is written instead, because that implies the completion.
+/// only that transaction's first record is written, because an Ongoing record implies that the previous transaction has
+/// completed.
 pub(crate) const DEFER_MS: u64 = 20;
 
 /// The most requests that wait for one id: one from each shard or broker with partitions of its next transaction, and
@@ -44,7 +45,7 @@ pub(crate) const CALL_MS: u64 = 2 * WRITE_WAIT_MS;
 
 const _: () = assert!(HOLD_MS + WRITE_WAIT_MS < CALL_MS, "a verification may be held, and then wait for its record");
 
-/// How long a Kafka broker is given to notice that it is no longer the coordinator. Until then it would reject a commit
-/// based on its stale state, which is fatal to the producer. So the new coordinator adds no partition to a transaction
-/// during this time.
+/// During a migration from Kafka: how long a Kafka broker is given to notice that it is no longer the coordinator.
+/// Until then it would reject a commit based on its stale state, which is fatal to the producer. So the new coordinator
+/// adds no partition to a transaction during this time.
 pub(crate) const TAKEOVER_GRACE_MS: u64 = 1_000;

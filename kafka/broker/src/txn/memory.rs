@@ -7,16 +7,16 @@ use crate::memory::MemoryLimit;
 use protocol::ErrorCode;
 
 impl TxnCoordinator {
-    /// Refuses a request for an unknown id that does not fit.
+    /// Rejects a request for an unknown transactional id if the memory limit has no room for that id.
     ///
-    /// If transactional ids have used up the memory, it stays full until they expire, which takes days. InitProducerId
-    /// then fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, so that the producer stops at once: the response has no
-    /// error message, and librdkafka retries every code that is not about authorization, fencing or the timeout
-    /// (`rd_kafka_idemp_check_error`). If open transactions use the memory, the error is the retriable
+    /// If transactional ids have used up the memory, the memory stays full until ids expire, which takes days.
+    /// InitProducerId then fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, so that the producer stops at once: the
+    /// response has no error message, and librdkafka retries every code that is not about authorization, fencing or the
+    /// timeout (`rd_kafka_idemp_check_error`). If open transactions use the memory, the error is the retriable
     /// COORDINATOR_NOT_AVAILABLE.
     pub(super) fn check_memory_limit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
         let bytes = ID_BYTES + id.len() + self.memory.max() / PARTITION_MEMORY_DIVISOR;
-        // An oversized id must also fit the separate memory budget for such names.
+        // An id of more than 512 bytes must also fit the separate memory limit for such ids.
         let is_short_enough = self.oversized_names.has_room_for(id);
         if (is_short_enough && self.memory.has_room(bytes)) || self.entries.contains_key(id) {
             return Ok(());

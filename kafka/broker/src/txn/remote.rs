@@ -1,6 +1,6 @@
 //! Inter-broker requests: AddPartitionsToTxn from a partition's leader to the coordinator, and WriteTxnMarkers from the
-//! coordinator to the leaders. They use separate connections, because an AddPartitionsToTxn may wait for the previous
-//! transaction's markers, which must not queue behind it.
+//! coordinator to the leaders. The two APIs use separate connections, because an AddPartitionsToTxn may wait for the
+//! previous transaction's markers, which must not queue behind it.
 
 use super::coordinator::TxnCoordinator;
 use super::service::{MarkersWithEpoch, Verifications};

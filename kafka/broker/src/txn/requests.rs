@@ -1,4 +1,5 @@
-//! Handles operations: responds to a request, writes the state that `decide` returns for it, or holds it for later.
+//! Handles operations: the coordinator responds to a request, writes the state that `decide` returns for it, or holds
+//! the request until it can be evaluated.
 //!
 //! Kafka rejects a request while a record for its transactional id is being written. Here the request is evaluated
 //! against the newest record, durable or not, and the response waits until that record is durable. Each record holds
@@ -100,16 +101,17 @@ impl TxnCoordinator {
         let response = match decide(txn, &pending.request, context) {
             Decision::Respond(response) => {
                 // This response needs no state change, but a deposed (zombie) coordinator could compute it from stale
-                // state. An error is fatal to a producer, and a successful EndTxn is final. So the unchanged state is
-                // written again, and the response waits for that record, which a deposed coordinator cannot commit. Two
-                // responses skip this leadership check: a successful AddPartitionsToTxn, because it is too frequent,
-                // and INVALID_TRANSACTION_TIMEOUT, because it does not depend on the state.
+                // state. An error is fatal to a producer, and a producer treats a successful EndTxn as final. So the
+                // unchanged state is written again, and the response waits for that record, which a deposed coordinator
+                // cannot commit. Two responses skip this leadership check: a successful AddPartitionsToTxn or
+                // verification, because a write for each would cost too much, and INVALID_TRANSACTION_TIMEOUT, because
+                // it does not depend on the state.
                 let skips_leadership_check = matches!(response, Ok(TxnOutcome::Added))
                     || matches!(&response, Ok(TxnOutcome::Verified { missing }) if missing.is_empty())
                     || response == Err(ErrorCode::InvalidTransactionTimeout);
                 if self.settings.may_be_zombie
                     && !skips_leadership_check
-                    // The injected bug: return an error from cached state, without confirming leadership.
+                    // The simulator's injected bug responds from cached state, without confirming leadership.
                     && !marks::injected_bug!("coordinator: skip the leadership check")
                 {
                     self.write_state(id, txn.cloned());
@@ -194,8 +196,8 @@ impl TxnCoordinator {
         }
     }
 
-    /// Takes a block of producer ids if the coordinator has requested one, and returns it otherwise. If `block` is
-    /// `None`, the held requests time out with a retriable error.
+    /// Keeps a block of producer ids if the coordinator has requested one. Otherwise returns the block to the caller.
+    /// If `block` is `None`, the held requests time out with a retriable error.
     pub(crate) fn handle_producer_id_block(&mut self, now: Now, block: Option<Block>) -> Option<Block> {
         if !std::mem::take(&mut self.is_requesting_ids) {
             return block;

@@ -1,11 +1,11 @@
 //! Connects the transaction coordinator to its shard: checks against the metadata, the routing of markers, and the
 //! [`Coordinator`] interface.
 //!
-//! After taking a partition of `__transaction_state` over from a running Kafka broker, the coordinator returns
-//! `COORDINATOR_LOAD_IN_PROGRESS` to AddPartitionsToTxn and AddOffsetsToTxn for 1 s. Otherwise that broker, whose
-//! metadata may be stale, could still act as the coordinator and fail the producer's EndTxn with `INVALID_TXN_STATE`.
-//! When the coordinator moves from one Kafka broker to another, EndTxn can still fail with that error, as in any Kafka
-//! cluster, and that transaction does not commit.
+//! During a migration from Kafka, after taking a partition of `__transaction_state` over from a running Kafka broker,
+//! the coordinator returns `COORDINATOR_LOAD_IN_PROGRESS` to AddPartitionsToTxn and AddOffsetsToTxn for 1 s. Otherwise
+//! that broker, whose metadata may be stale, could still act as the coordinator and fail the producer's EndTxn with
+//! `INVALID_TXN_STATE`. When the coordinator moves from one Kafka broker to another, EndTxn can still fail with that
+//! error, as in any Kafka cluster, and that transaction does not commit.
 
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::TAKEOVER_GRACE_MS;

@@ -15,7 +15,8 @@ pub(crate) struct TxnSettings {
     pub(crate) expiration_interval_ms: u64,
     /// The highest epoch that a producer gets.
     pub(crate) epoch_max: i16,
-    /// Another node may have become the coordinator without this one's knowledge.
+    /// Another broker may have become the coordinator without this broker's knowledge. That is possible in any cluster
+    /// of more than one node.
     pub(crate) may_be_zombie: bool,
     /// The level of `transaction.version`.
     pub(crate) feature_level: i16,

@@ -51,7 +51,7 @@ pub(crate) struct Transaction {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     /// The previous producer id, which ran out of epochs. A producer that has missed the response with its new producer
-    /// id still sends this one when it retries.
+    /// id still sends the previous id when it retries.
     pub(crate) previous_producer_id: i64,
     /// The producer id that replaces `producer_id` once this transaction is complete, or [`NO_PRODUCER`].
     pub(crate) next_producer_id: i64,
@@ -96,7 +96,8 @@ impl Transaction {
 
 /// Asserts that the coordinator may replace an id's newest state `old` by `new`. `None` is an unknown id.
 ///
-/// `old` may come from the log, so nothing is assumed of it: only the transition from `old` to `new` is checked.
+/// `old` may have been loaded from a log that Kafka wrote, so `old` itself is not validated: only the transition from
+/// `old` to `new` is checked.
 pub(super) fn assert_transition(old: Option<&Transaction>, new: Option<&Transaction>) {
     use State::*;
     let (from, to) = (old.map(|it| it.state), new.map(|it| it.state));
@@ -113,7 +114,7 @@ pub(super) fn assert_transition(old: Option<&Transaction>, new: Option<&Transact
     assert!(is_valid, "a transaction goes from {from:?} to {to:?}");
 
     // The markers must reach every partition that may have the transaction's records, with a producer id and epoch that
-    // it accepts.
+    // the partition accepts.
     if let (Some(Ongoing), Some(old), Some(new)) = (from, old, new) {
         assert_eq!(new.producer_id, old.producer_id, "an open transaction keeps its producer id");
         assert!(new.epoch >= old.epoch, "the epoch of an open transaction falls from {} to {}", old.epoch, new.epoch);

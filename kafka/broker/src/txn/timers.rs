@@ -71,8 +71,8 @@ impl TxnCoordinator {
         }
     }
 
-    /// A region that becomes read-only aborts its ongoing transactions at once, so that their markers are among its
-    /// last records.
+    /// With replication between regions, a cluster that becomes read-only aborts its ongoing transactions at once, so
+    /// that the abort markers are replicated before the other region takes over.
     pub(crate) fn apply_read_only(&mut self, is_read_only: bool) {
         if !std::mem::replace(&mut self.settings.is_read_only, is_read_only) && is_read_only {
             self.next_abort_scan_ms = 0;
@@ -81,7 +81,8 @@ impl TxnCoordinator {
 
     fn abort_timed_out(&mut self) {
         let due = self.ids_where(|_, entry| {
-            // The maximum timeout marks a two-phase commit, which an external coordinator decides (KIP-939).
+            // A timeout of `i32::MAX` marks a two-phase commit (KIP-939). An external coordinator decides its outcome,
+            // so it never times out.
             entry.newest_state().is_some_and(|it| it.state == State::Ongoing && it.timeout_ms != i32::MAX)
                 && (entry.timeout_deadline_ms < self.now.mono_ms || self.settings.is_read_only)
                 && self.partitions.get(&entry.partition) == Some(&LoadState::Active)

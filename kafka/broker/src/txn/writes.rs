@@ -58,8 +58,8 @@ impl TxnCoordinator {
         !self.outputs.is_empty() || !self.unsubmitted.is_empty()
     }
 
-    /// Returns the next action. Records are submitted last, so that all changes to an id since the last call share one
-    /// record.
+    /// Returns the next action. Records are submitted only after all other outputs, so that all changes to an id since
+    /// the last call share one record.
     pub(crate) fn poll(&mut self) -> Option<TxnOutput> {
         while self.outputs.is_empty() {
             let id = self.unsubmitted.pop_front()?;
@@ -82,8 +82,8 @@ impl TxnCoordinator {
         self.outputs.pop_front()
     }
 
-    /// Fails the responses that wait for an append that has timed out, because later responses on their connections
-    /// wait behind them. The record stays in flight, and may still become durable.
+    /// Fails the responses that wait for an append that has timed out, because later responses on their connections are
+    /// blocked behind those responses. The record stays in flight, and may still become durable.
     pub(super) fn expire_appends(&mut self) {
         while let Some(late) = self.append_deadlines.first_entry().filter(|first| *first.get() <= self.now.mono_ms) {
             let entry = self.appends.get(&late.remove_entry().0).and_then(|id| self.entries.get_mut(id));
@@ -95,8 +95,8 @@ impl TxnCoordinator {
         }
     }
 
-    /// Handles the result of a [`TxnOutput::Append`]. The record is durable, or will never take effect while this shard
-    /// coordinates its id.
+    /// Handles the result of a [`TxnOutput::Append`]. On success the record is durable. After an error it will never
+    /// take effect while this shard coordinates its id.
     pub(crate) fn appended(&mut self, now: Now, token: u64, result: Result<(), ErrorCode>) {
         self.now = now;
         self.append_deadlines.remove(&token);

@@ -130,7 +130,8 @@ impl Quorum {
         })
     }
 
-    /// Removes a voter on the leader's own initiative, but only while a majority of the others is caught up.
+    /// Removes a voter without a RemoveRaftVoter request, as when its node is decommissioned, but only while a majority
+    /// of the others is caught up.
     ///
     /// Call it until it returns true, which means that a voter set without `id` is committed.
     pub fn retire_voter(&mut self, now: Now, id: i32) -> Result<bool, VoterChangeError> {
@@ -234,7 +235,7 @@ impl Quorum {
     }
 
     /// Whether both this voter and an observer with the same node id are fetching. With auto-join, such an observer
-    /// asks to remove the voter, because it assumes that the voter's entry describes a disk that the observer has lost.
+    /// asks to remove the voter, because the observer assumes that the voter entry describes its own former disk.
     fn has_duplicate(&self, voter: ReplicaKey) -> bool {
         let (Role::Leader(leader), now) = (&self.role, self.clock.now) else { return false };
         let is_running = |key: ReplicaKey| {

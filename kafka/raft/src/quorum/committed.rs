@@ -62,7 +62,8 @@ impl Quorum {
         end.offset > 0 && matches!(self.log.compare(end), Comparison::Diverging(_))
     }
 
-    /// Suspends or resumes voting and candidacy. The host suspends them while another process has this node's identity.
+    /// Suspends or resumes voting and candidacy. The host suspends them while another process has this node's
+    /// `node.id`.
     pub fn abstain(&mut self, now: Now, is_abstaining: bool) {
         if is_abstaining != self.is_abstaining {
             self.handle_event(now, |quorum| {

@@ -69,8 +69,8 @@ impl Quorum {
         }
     }
 
-    /// Starts the binding round: increments the epoch and votes for this replica. No Vote request is sent until both
-    /// are durable.
+    /// Starts the vote round, which follows the pre-vote round: increments the epoch and votes for this replica. No
+    /// Vote request is sent until both are durable.
     pub(super) fn become_candidate(&mut self) {
         assert!(self.can_become_candidate(), "only voters become candidates");
         self.timeout_extension.became_candidate(self.clock.now.mono_ms);
@@ -88,8 +88,9 @@ impl Quorum {
             .voters()
             .has_majority(|voter| election.is_granted_by(voter) || marks::injected_bug!("quorum: lead without votes"));
 
-        // Voters that have lost their disks and formatted new ones must not bootstrap a second quorum. The
-        // bootstrap election, in which the log is empty, can therefore require every voter's vote.
+        // A cluster's first election, in which the log is empty, can be configured to require every voter's vote.
+        // Otherwise a majority of voters that had lost their disks and formatted new ones could start a second, empty
+        // quorum.
         let needs_unanimity = self.config.bootstrap_requires_all_voters() && self.log.end().offset == 0;
         let is_won =
             is_won && (!needs_unanimity || self.voters().iter().all(|voter| election.is_granted_by(voter.key)));
@@ -211,9 +212,9 @@ impl Quorum {
     /// this replica has forgotten. Unlike in Kafka, such a replica votes only for a candidate whose log is empty too.
     ///
     /// This restriction cannot block an election: with an odd number of voters, either the voters with records or the
-    /// voters with empty logs form a majority, and can elect one of their own. With an even number of voters the
-    /// restriction is not applied: any two majorities then share at least two voters, so one that has kept its log
-    /// still rejects a stale candidate.
+    /// voters with empty logs form a majority, and can elect a leader among themselves. With an even number of voters
+    /// the restriction is not applied: any two majorities then share at least two voters, so a shared voter that has
+    /// kept its log still rejects a stale candidate.
     fn may_have_been_reformatted(&self) -> bool {
         self.log.end().offset == 0 && self.kraft_version() > 0 && self.voters().iter().count() % 2 == 1
     }

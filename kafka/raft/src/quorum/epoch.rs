@@ -158,8 +158,9 @@ impl Quorum {
         })
     }
 
-    /// Follows the sender of BeginQuorumEpoch or EndQuorumEpoch as the leader. This ends a pre-vote round in progress,
-    /// which merely hearing of that leader from a third node does not.
+    /// Follows the sender of BeginQuorumEpoch or EndQuorumEpoch as the leader. Such a request shows that the leader is
+    /// alive, so it ends a pre-vote round in progress. A response from a third node that names the same leader does not
+    /// end that round.
     fn accept_leader(&mut self, id: i32, epoch: i32, endpoints: Endpoints) -> Result<(), ErrorCode> {
         self.check_sender(id, epoch)?;
         if let Err(alarm) = self.observe_leader(epoch, Some(id)) {

@@ -25,13 +25,13 @@ pub(super) struct Follower {
     contact: Contact,
     /// The leader has refused a connection since its last response.
     is_connection_refused: bool,
-    /// While fetches fail, every second one goes to another node, which may know a newer leader.
+    /// While fetches from the leader fail, every other fetch goes to another node, which may know a newer leader.
     tries_other_node: bool,
     /// The snapshot that is being fetched in place of the log.
     snapshot: Option<SnapshotReader>,
     /// Whether the log has reached a high watermark of this leader.
     pub(super) has_caught_up: bool,
-    /// Whether this leader has accepted an UpdateRaftVoter.
+    /// Whether this leader has accepted this replica's UpdateRaftVoter request.
     pub(super) has_updated_leader: bool,
 }
 
@@ -51,8 +51,8 @@ impl Follower {
         Follower { deadline_ms, ..Follower::default() }
     }
 
-    /// A follower with a live leader rejects pre-votes. Unlike in Kafka, it grants them again as soon as the leader has
-    /// resigned (KAFKA-20895).
+    /// A follower with a live leader rejects pre-votes. Unlike in Kafka, the follower grants pre-votes again as soon as
+    /// the leader has resigned (KAFKA-20895).
     pub(super) fn has_live_leader(&self) -> bool {
         self.contact == Contact::Fetched
     }
@@ -222,8 +222,8 @@ impl Quorum {
         self.may_send(RequestKind::Fetch) && self.is_flushed() && !self.disk.is_writing()
     }
 
-    /// Cycles through the bootstrap servers and the other voters. A new observer also tries its own advertised address,
-    /// where another node with its id may be the leader.
+    /// Cycles through the bootstrap servers and the other voters. An observer with an empty log also tries its own
+    /// advertised address: if two nodes were configured alike by mistake, the other one may be the leader there.
     fn next_discovery_address(&mut self) -> Option<Address> {
         self.discovery_count = self.discovery_count.wrapping_add(1);
         let is_new = !self.can_become_candidate() && self.log.end().offset == 0;

@@ -27,7 +27,8 @@ impl Quorum {
             })
     }
 
-    /// A replica that has been in a committed voter set does not add itself again (KAFKA-19850).
+    /// Ends auto-join once this replica has been in a committed voter set, so that it does not add itself again after
+    /// an operator removes it (KAFKA-19850).
     pub(super) fn update_wants_to_join(&mut self) {
         if self.wants_to_join {
             let superseded = self.log.memberships_until(self.rejoin_high_watermark).len().saturating_sub(1);
@@ -48,7 +49,8 @@ impl Quorum {
             _ if !follower.has_updated_leader && self.has_stale_entry() => self.update_request(),
             _ if !self.wants_to_join || self.kraft_version() == 0 => return,
             Some(entry) if entry.key.matches(self.config.local) => return,
-            // The entry has this node's id but the directory id of a lost disk. It must be removed before the addition.
+            // The entry has this node's id but the directory id of a lost disk. That entry must be removed before this
+            // replica can add itself.
             Some(_) if marks::injected_bug!("quorum: leave a lost disk among the voters") => return,
             Some(lost_disk) => self.remove_request(lost_disk.key),
             None => self.add_request(),

@@ -79,14 +79,15 @@ pub struct Quorum {
     leader_endpoints: Endpoints,
     log: Log,
     /// The log end that this replica had, and may have acknowledged, before it lost data
-    /// ([`Recovery::with_log_end_before_loss`]). Between events it is beyond the end of `log`.
+    /// ([`Recovery::with_log_end_before_loss`]). It is cleared once `log` has caught up with it.
     log_end_before_loss: Option<OffsetAndEpoch>,
     /// Set after a forced recovery, while the host may still install a newer log
     /// ([`Recovery::with_candidacy_suspended`]).
     is_candidacy_suspended: bool,
     /// The highest log end that other nodes have reported as committed ([`Quorum::learn_committed`]).
     known_committed_end: OffsetAndEpoch,
-    /// Set while another process has this node's identity, so that the two do not both vote ([`Quorum::abstain`]).
+    /// Set while another process has this node's `node.id`, so that the two processes do not both vote
+    /// ([`Quorum::abstain`]).
     is_abstaining: bool,
     /// The highest high watermark of any leader so far. It never decreases, and the log is never truncated below it.
     high_watermark: i64,
@@ -108,8 +109,9 @@ pub struct Quorum {
     alarms: Vec<(AlarmKind, u64)>,
     /// The number of leader discovery attempts. It selects the next peer, round-robin.
     discovery_count: usize,
-    /// Whether auto-join may add this replica to the voters. It is cleared once the replica has seen itself in a
-    /// committed voter set, so that it does not add itself again after an operator removes it.
+    /// Whether auto-join (`controller.quorum.auto.join.enable`, KIP-853) may add this replica to the voters. It is
+    /// cleared once the replica has seen itself in a committed voter set, so that it does not add itself again after an
+    /// operator removes it.
     wants_to_join: bool,
     /// The high watermark at the last call of [`Quorum::rejoin`], or -1. Having been removed from the voters before
     /// this offset does not prevent auto-join.
@@ -250,7 +252,8 @@ impl Quorum {
         self.join(now);
     }
 
-    /// When to call [`handle_timeout`](Self::handle_timeout), in monotonic milliseconds. It is after the last event.
+    /// When to call [`handle_timeout`](Self::handle_timeout), in monotonic milliseconds. The deadline is always later
+    /// than the time of the last event.
     pub fn deadline_ms(&self) -> Option<u64> {
         self.clock.wake_ms.into_iter().chain(self.in_flight.deadline_ms()).min()
     }
@@ -346,7 +349,8 @@ impl Quorum {
         (self.clock.now, self.clock.wake_ms) = (now, None);
         let result = handle(self);
 
-        // Once the log has caught up with the one that was lost, the replica takes part in elections normally again.
+        // Once the log has caught up with the log that this replica had before it lost data, the replica takes part in
+        // elections normally again.
         self.log_end_before_loss.take_if(|end| *end <= self.log.end());
         self.expire_requests();
         self.update_wants_to_join();

@@ -27,7 +27,8 @@ impl CurrentLeader {
 }
 
 impl Quorum {
-    /// Handles the response to an [`Effect::Send`](crate::Effect::Send), or its failure. A late one is ignored.
+    /// Handles the response to an [`Effect::Send`](crate::Effect::Send), or its failure. A response to a request that
+    /// has timed out or was discarded is ignored.
     pub fn handle_response(&mut self, now: Now, id: RequestId, response: Result<Response<'_>, Failure>) {
         self.handle_event(now, |quorum| {
             let Some((kind, from)) = quorum.in_flight.finish(id) else { return };
@@ -105,8 +106,9 @@ impl Quorum {
                 self.in_flight.back_off(kind, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
             (RequestKind::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_epoch_acknowledged(id),
-            // Only a leader serves a fetch, and it names itself to every node but one with its own id (`leader_for`).
-            // A successful fetch that names no other leader thus reveals a duplicate node id.
+            // Only a leader serves a fetch successfully, and a leader names itself in the response unless the requester
+            // has the same node id (`leader_for`). So a successful fetch that names no other node as the leader reveals
+            // a duplicate node id.
             (RequestKind::Fetch, _)
                 if self.election_state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
             {
@@ -128,7 +130,8 @@ impl Quorum {
         use ErrorCode as E;
         let is_own_address = self.config.endpoints.address(&self.config.listener) == Some(&from);
         match (kind, error) {
-            // A voter that predates KIP-996 does not support pre-votes, so skip to the binding round.
+            // A voter that predates KIP-996 does not support pre-votes, so skip the pre-vote round and become a
+            // candidate.
             (RequestKind::Vote(_), E::UnsupportedVersion) if self.state() == State::Prospective => {
                 self.become_candidate()
             }
@@ -139,7 +142,7 @@ impl Quorum {
             }
             // The leader has rejected UpdateRaftVoter, and listens at the very address that this node advertises. The
             // alarm carries DUPLICATE_VOTER in place of the leader's INVALID_REQUEST. No other alarm uses that code, so
-            // the host can recognize a duplicate address by it.
+            // the host can recognize a duplicate address by that code.
             (RequestKind::UpdateLocalVoter, E::InvalidRequest) if is_own_address => {
                 return Err(AlarmKind::RequestRejected(from, E::DuplicateVoter));
             }

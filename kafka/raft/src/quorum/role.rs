@@ -68,7 +68,8 @@ impl Quorum {
             // `quorum-state` is missing or older than the log.
             self.enter_epoch(self.log.end().epoch);
         } else if self.election_state.leader_id == Some(local.id) {
-            // A leader never resumes its epoch: followers may hold records of it that this disk has lost (KAFKA-10527).
+            // A leader never resumes its epoch: followers may hold records of that epoch which this disk has lost
+            // (KAFKA-10527).
             self.become_resigned();
         } else if let Some(leader_id) = self.election_state.leader_id {
             self.leader_endpoints = self.endpoints_of(leader_id);
@@ -92,8 +93,8 @@ impl Quorum {
     /// Whether this replica may request pre-votes and votes.
     ///
     /// Unlike in Kafka, a removed voter may do so until it knows that its removal is committed, although its own vote
-    /// does not count. Otherwise two voters deadlock when only the removed one has the removal record: it rejects the
-    /// other for its shorter log, and never becomes a candidate itself.
+    /// does not count. Otherwise two voters deadlock when only the removed voter has the removal record: the removed
+    /// voter rejects the other voter, whose log is shorter, and never becomes a candidate itself.
     pub(super) fn can_become_candidate(&self) -> bool {
         let local = self.config.local;
         let needs_no_listener = self.is_only_voter() && self.config.static_voters.contains(local);
@@ -107,9 +108,9 @@ impl Quorum {
             && self.unfetched_committed_end().is_none()
             // After a forced recovery, the host may first install a newer log.
             && !self.is_candidacy_suspended
-            // No other process may have this node's identity.
+            // No other running process may have this node's `node.id`.
             && !self.abstains()
-            // Followers must be able to reach it.
+            // Followers must be able to reach this replica.
             && (!self.config.endpoints.is_empty() || needs_no_listener)
             && self.shutdown == Shutdown::NotRequested
             // There must be a next epoch.
@@ -149,7 +150,7 @@ impl Quorum {
     }
 
     /// Moves to a higher epoch, without a leader or a vote. A running election timeout is not reset, so that a
-    /// candidate that cannot win does not keep a better one from starting an election.
+    /// candidate that cannot win does not keep a candidate with a longer log from starting an election.
     pub(super) fn enter_epoch(&mut self, epoch: i32) {
         let state = QuorumState { epoch, leader_id: None, voted: None };
         match self.role {

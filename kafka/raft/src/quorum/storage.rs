@@ -95,12 +95,12 @@ impl Quorum {
         assert!(id.offset > self.high_watermark, "installing a snapshot advances the high watermark");
         self.log = Log::new(snapshot, self.config.static_voters.clone());
         // The old log stays on disk until the reset completes, and the new high watermark does not apply to it. So no
-        // more of it may be reported as committed.
+        // further records of the old log may be reported as committed.
         self.flushed_offset = self.committed_offset;
         (self.flushing_offset, self.high_watermark) = (id.offset, id.offset);
 
-        // The snapshot becomes durable before the log is discarded. After a crash in between, `Recovery` finishes the
-        // job.
+        // The snapshot becomes durable before the log is discarded. After a crash in between, `Recovery` discards the
+        // log at the next start.
         self.disk.push(DiskOp::FinishSnapshot(id), Completion::Nothing);
         self.disk.push(DiskOp::Reset(id.offset), Completion::Installed(id));
     }

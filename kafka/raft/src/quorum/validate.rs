@@ -1,7 +1,8 @@
 //! The checks that several requests share, and what a response must never contain.
 //!
-//! A Kafka controller treats some responses as a bug of its own, and terminates its process. Where a peer can provoke
-//! such a response, a harmless one is sent instead. Where only this crate could cause it, there is an assertion.
+//! A Kafka controller treats some responses as a bug of its own, and terminates its own process. Where a peer can
+//! provoke such a response, this crate sends a harmless response instead. Where only a bug in this crate could cause
+//! such a response, an assertion prevents it.
 //!
 //! | Kafka terminates on | Prevention |
 //! |---|---|

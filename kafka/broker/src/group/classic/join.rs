@@ -216,8 +216,8 @@ impl ClassicGroup {
     fn join(&mut self, cx: &mut GroupContext, to: RequestTicket, request: JoinRequest) {
         let member_id = request.member.as_str();
         if !self.has_room_for(&request.member, cx.settings.members_max) {
-            // The group has reached `group.max.size`. If the rejected member already belongs to it, the member is
-            // removed, which shrinks an oversized group.
+            // The group has reached `group.max.size`. If the rejected member already belongs to the group, the member
+            // is removed. That shrinks a group that exceeds a lowered limit.
             self.evict_member(cx, &request.member);
             cx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
         } else if !self.supports_protocols(&request.protocol_type, &request.protocols) {
@@ -236,7 +236,7 @@ impl ClassicGroup {
     }
 
     /// Whether `group.max.size` admits the member. In the join phase only the members that have rejoined count, so that
-    /// an oversized group rejects the members that rejoin last. In the other states all members count.
+    /// a group above the limit rejects the members that rejoin last. In the other states all members count.
     fn has_room_for(&self, id: &MemberId, members_max: usize) -> bool {
         match &self.state {
             State::Empty => true,
@@ -317,7 +317,7 @@ impl ClassicGroup {
             State::Stable(_) => !is_same || self.is_leader(id),
         };
 
-        // The member has probably missed its response, so it gets the current generation again.
+        // The member has probably missed its JoinGroup response, so send the response of the current generation again.
         if !needs_rebalance {
             return cx.reply(to, Reply::Join(self.join_reply(id)));
         }
@@ -376,7 +376,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Inserts a static member under another id. It inherits the old id's leadership and its pending SyncGroup.
+    /// Inserts a static member under another id. If the old id was the leader, or had yet to send SyncGroup, the same
+    /// then holds for the new id.
     fn insert_static_member(&mut self, new: MemberId, member: Member, old: &MemberId) {
         if let Some(instance) = &member.instance {
             self.static_members.insert(instance.clone(), new.clone());
@@ -433,7 +434,8 @@ impl ClassicGroup {
         match result {
             Ok(()) if skips_assignment => reply.skip_assignment = self.is_leader(&new),
             // A client without `skip_assignment` (KIP-814) that saw itself as the leader would compute an assignment,
-            // which a Stable group ignores. So the response names the old id as the leader.
+            // which a Stable group ignores. So the response names the leader from before the replacement, which is
+            // never the new id.
             Ok(()) => {
                 reply.members.clear();
                 reply.leader = old_leader.map(|id| id.to_string()).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! LeaveGroup: a member leaves, or an administrator removes static members by their instance ids (KIP-345).
 //!
-//! Deviation: if the group becomes empty, the response does not wait for its record. Should that record be lost, the
-//! member reappears after a restart and then times out.
+//! Unlike in Kafka, if the group becomes empty, the response does not wait for the group's metadata record. Should that
+//! record be lost, the member reappears after a restart and then times out.
 
 use super::state::ClassicGroup;
 use crate::Now;

@@ -45,11 +45,12 @@ pub(crate) struct Member {
     /// The assignment from the leader's last SyncGroup. It is empty before the first, and after a generation that ended
     /// without one.
     pub(crate) assignment: Arc<[u8]>,
-    /// Its first JoinGroup has had no response yet, so its own session timeout is not running.
+    /// The member's first JoinGroup has had no response yet. Until then `NEW_MEMBER_JOIN_TIMEOUT_MS` applies in place
+    /// of its session timeout.
     pub(crate) is_new: bool,
     /// Its request that waits for a response.
     pub(crate) awaiting: Awaiting,
-    /// The memory that is charged for the member.
+    /// The member's reservation from the memory limit for members.
     pub(crate) charge: Charge,
 }
 
@@ -83,7 +84,7 @@ impl Member {
     }
 
     /// A member cannot send heartbeats while its request waits, so its session does not expire then. A new member still
-    /// times out, or an abandoned JoinGroup could stay for the whole rebalance timeout.
+    /// times out, because an abandoned JoinGroup could otherwise stay for the whole rebalance timeout.
     pub(crate) fn is_exempt_from_session_timeout(&self) -> bool {
         !self.is_new && self.awaiting != Awaiting::Nothing
     }

@@ -125,7 +125,8 @@ impl ClassicGroup {
         self.generation = self.generation.checked_add(1).unwrap_or(1);
     }
 
-    /// Starts a generation without members. It is stored, so that a reload does not bring the old members back.
+    /// Starts a generation without members. The empty group is stored, so that a reload does not bring the old members
+    /// back.
     fn become_empty(&mut self, cx: &mut GroupContext) {
         assert!(self.members.is_empty(), "an Empty group has no members");
         assert!(self.leader.is_none(), "a group without members has no leader");
@@ -174,7 +175,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The JoinGroup response for a member of the current generation. Only the leader's lists the members.
+    /// The JoinGroup response for a member of the current generation. Only the leader's response lists the members.
     pub(crate) fn join_reply(&self, id: &MemberId) -> JoinReply {
         JoinReply {
             error: ErrorCode::None,
@@ -222,8 +223,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Tears the group down for a conversion or an unload. Waiting requests fail with `error`, so their members rejoin
-    /// and find the converted group or the new coordinator.
+    /// Cancels the group's timers and drops its members, when it is converted to a consumer group or its partition is
+    /// unloaded. Waiting requests fail with `error`, so their members rejoin and find the converted group or the new
+    /// coordinator.
     pub(crate) fn tear_down(&mut self, cx: &mut GroupContext, error: ErrorCode) {
         for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
             cx.timers.cancel(timer);

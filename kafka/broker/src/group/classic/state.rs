@@ -170,7 +170,8 @@ impl ClassicGroup {
         if self.leader.as_ref() == Some(id) {
             self.leader = self.members.keys().next().cloned();
         }
-        // Empty maps keep their capacity, and the group's offsets may keep it for days.
+        // Free the maps. An empty map keeps its capacity, and a group without members stays in memory for days, until
+        // its offsets expire.
         if self.members.is_empty() {
             (self.members, self.static_members) = Default::default();
         }

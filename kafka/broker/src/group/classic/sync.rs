@@ -148,14 +148,14 @@ impl ClassicGroup {
         let more = assignment.values().map(|it| it.len()).sum::<usize>().saturating_sub(before);
 
         // An assignment that averages at most `MEMBER_OVERHEAD_BYTES` per member is always accepted, so that the group
-        // can rebalance even at the memory limit. Each member already counts that many bytes against the limit, so the
-        // limit is exceeded by a bounded amount.
+        // can rebalance even at the memory limit. Each member has already reserved that many bytes, so such assignments
+        // can at most double the memory in use.
         let is_small = before + more <= self.members.len() * MEMBER_OVERHEAD_BYTES;
         if !is_small && !cx.memory.pool.fits_hard_limit(more) {
             let error = cx.refuse_for_memory(&self.id);
 
             // The assignment does not fit in memory. Clients raise the resulting error to the application, so only the
-            // leader gets it. The others rejoin.
+            // leader gets the error. The other members get REBALANCE_IN_PROGRESS, and rejoin.
             if let Some(leader) = self.members.get_mut(&request.member)
                 && let Awaiting::Sync(ticket) = leader.awaiting
             {

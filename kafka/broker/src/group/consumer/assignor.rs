@@ -62,11 +62,12 @@ pub(crate) struct Spec {
 /// A member as an assignor sees it.
 #[derive(Clone, Debug)]
 pub(crate) struct SpecMember {
-    /// The instance id of a static member, which survives a restart, or else the member id.
+    /// The key by which the range assignor orders members: the instance id of a static member, which survives a
+    /// restart, or else the member id.
     pub(crate) name: Arc<str>,
     /// Whether it is static.
     pub(crate) is_static: bool,
-    /// The subscribed topics that exist, sorted. Members with equal subscriptions share the allocation.
+    /// The subscribed topics that exist, sorted. Members with equal subscriptions share one list.
     pub(crate) topics: Rc<[Uuid]>,
     /// Its previous target assignment.
     pub(crate) previous_target: Arc<PartitionSet>,

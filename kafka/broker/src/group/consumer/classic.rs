@@ -36,7 +36,8 @@ impl GroupCoordinator {
         let (id, joining) = match state.check_classic_join(&mut self.cx, request) {
             Ok(admitted) => admitted,
             Err(ErrorCode::MemberIdRequired) => {
-                // A consumer group accepts any member id, so it need not remember this one as pending.
+                // A consumer group accepts any member id, so unlike a classic group it need not remember this id as a
+                // pending member.
                 let id = self.cx.ids.next(&request.client_id);
                 self.cx.refuse_join(to, id.as_str(), ErrorCode::MemberIdRequired);
                 return true;
@@ -129,7 +130,7 @@ impl ConsumerGroup {
         let subscription_changed = self.update_member_metadata(step, id, metadata);
         self.update_target_and_reconcile(step, id, subscription_changed, Some(&owned));
 
-        // The member has rejoined in time, and must now fetch its assignment in time.
+        // The member has rejoined within its rebalance timeout. It now has the same timeout for sending SyncGroup.
         step.cx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
         self.restart_session(step.cx, step.group, id);
         let sync = Timer::MemberSync(step.group.clone(), id.clone());
@@ -216,9 +217,10 @@ impl Group {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
 
-        // A newer target assignment exists, so the member must rejoin. One that is revoking partitions is exempt: it
-        // needs this response to learn which, and rejoins afterwards. The comparison is not with the group epoch,
-        // because while the next target assignment is pending, rejoining would only return the same generation.
+        // A newer target assignment exists, so the member must rejoin. A member that is revoking partitions is exempt:
+        // it needs this response to learn which partitions to revoke, and rejoins afterwards. The member epoch is
+        // compared with the assignment epoch and not with the group epoch, because while the next target assignment is
+        // pending, rejoining would only return the same generation.
         if state.assignment_epoch > member.epoch && member.state != MemberState::Unrevoked {
             state.await_join(cx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
@@ -245,7 +247,7 @@ impl Group {
 
         // The member must rejoin if its epoch is behind. While the next target assignment is deferred (KIP-1263),
         // compare with the assignment epoch, as Kafka always does: rejoining would only return the same generation.
-        // Otherwise compare with the group epoch. Removing a member bumps only that epoch, and in a group of only
+        // Otherwise compare with the group epoch. Removing a member bumps only the group epoch, and in a group of only
         // classic members nothing but a JoinGroup computes the next target assignment.
         let is_deferred = cx.timers.is_set(&Timer::Assign(self.id.clone()));
         let reachable_epoch = if is_deferred { state.assignment_epoch } else { state.epoch };

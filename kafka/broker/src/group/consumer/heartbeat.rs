@@ -159,7 +159,8 @@ impl ConsumerHeartbeat {
             || self.client_id != before.client_id
     }
 
-    /// A copy without the subscription and the owned partitions, to keep in memory while the heartbeat is held.
+    /// A copy without the subscription and the owned partitions, to keep in memory while the response is held
+    /// (`group/hold.rs`).
     fn identity_only(&self) -> ConsumerHeartbeat {
         ConsumerHeartbeat {
             group: self.group.clone(),
@@ -279,13 +280,14 @@ impl GroupCoordinator {
             return Err(GroupError::other_type(&request.group, TYPE));
         };
 
-        // Use the group's own `GroupId` and not the request's. The keys of the members' timers clone it, and so share
-        // one allocation.
+        // To save memory, use the group's own `GroupId` and not the request's. The keys of the members' timers clone
+        // it, and so share one allocation.
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
         let mut step = Step { cx: &mut self.cx, group: id, records };
 
-        // A static member that returns inherits its assignment, so that its restart needs no rebalance.
+        // A static member that returns inherits its assignment, so that its restart needs no rebalance. For any other
+        // member, this step does nothing.
         match joining {
             JoinKind::Replacing(old) => state.replace_static_member(&mut step, &old, &request.member),
             JoinKind::Direct => state.rejoin_static(&request.member),
@@ -385,7 +387,7 @@ impl ConsumerGroup {
     ///
     /// The partitions that the heartbeat reports as owned are ignored unless the heartbeat has the member's current
     /// epoch. A delayed heartbeat, or one that rejoins, may predate partitions that were assigned since. The response
-    /// carries the current epoch, with which the member then reports again.
+    /// carries the current epoch, and the member's next heartbeat reports its partitions with that epoch.
     fn heartbeat(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
         self.principal.clone_from(&request.principal);
         let id = &request.member;

@@ -107,7 +107,7 @@ pub(crate) struct ConsumerMember {
     pub(crate) assigned: PartitionSet,
     /// The partitions that it must revoke, and may still be consuming.
     pub(crate) revoking: PartitionSet,
-    /// The memory that is charged for the member.
+    /// The member's reservation from the memory limit for members.
     pub(crate) charge: Charge,
 }
 
@@ -117,7 +117,7 @@ impl ConsumerMember {
         self.charge = memory.charge(self.metadata.bytes(id));
     }
 
-    /// Whether it has its whole target assignment of that epoch.
+    /// Whether the member has reached that assignment epoch, and owns its whole target assignment.
     pub(crate) fn has_reached(&self, epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == epoch
     }

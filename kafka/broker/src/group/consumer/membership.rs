@@ -41,7 +41,7 @@ impl ConsumerGroup {
         }
 
         // Reject a current member that joins with another member's instance id: it cannot have both its own assignment
-        // and that of the member it would replace. Deviation: Kafka accepts the join, and overwrites the member's own
+        // and that of the member it would replace. Kafka instead accepts the join, and overwrites the member's own
         // assignment. No client changes its instance id under one member id.
         if self.members.contains_key(id) {
             return Err(GroupError::invalid(format!(
@@ -98,7 +98,8 @@ impl ConsumerGroup {
         step.records.extend(records::current_assignment(step.group, new, self));
     }
 
-    /// Resets a static member that returns under its old member id. Like one with a new id, it starts at epoch 0.
+    /// If `id` is a static member that has left temporarily and now returns under the same member id, resets its epoch
+    /// to 0, as for a static member with a new id. Does nothing for any other member.
     pub(super) fn rejoin_static(&mut self, id: &MemberId) {
         if let Some(member) = self.members.get_mut(id).filter(|member| member.epoch == STATIC_LEAVE_EPOCH) {
             member.epoch = 0;

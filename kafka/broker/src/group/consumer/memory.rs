@@ -1,8 +1,8 @@
 //! The memory of a consumer group's assignment, which counts against `group.members.bytes.max`.
 //!
 //! A member is refused if the topics that it adds to the group do not fit. But topics also appear and grow without a
-//! request, so each assignment reserves its memory too. If that fails, the group keeps assigning the partitions that it
-//! has, and the new partitions stay unassigned until memory is free.
+//! request, so each assignment reserves its memory too. If that reservation fails, the group keeps assigning the
+//! partitions that it has already reserved, and the new partitions stay unassigned until memory is free.
 
 use super::member::MemberMetadata;
 use super::partitions;
@@ -27,7 +27,7 @@ pub(super) struct Reservation {
     pub(super) topics: BTreeMap<Uuid, i32>,
     /// Their memory once they are assigned, in bytes.
     bytes: usize,
-    /// Some subscribed partitions may be missing.
+    /// The reservation may not cover all subscribed partitions.
     is_partial: bool,
     charge: Charge,
 }
@@ -58,8 +58,8 @@ fn assignment_bytes(partition_counts: impl Iterator<Item = i32>, members: usize)
 }
 
 impl ConsumerGroup {
-    /// Reserves the subscribed partitions for the next assignment. If they do not fit, keeps only those already
-    /// reserved.
+    /// Reserves memory for the subscribed partitions, before the next target assignment. If they do not fit, keeps only
+    /// the partitions that were already reserved.
     pub(super) fn reserve_memory(&mut self, cx: &mut GroupContext) {
         let wanted = self.subscribed_partitions(cx);
         if self.has_room_for(cx, &wanted) {
@@ -89,7 +89,8 @@ impl ConsumerGroup {
         self.reservation.is_partial && self.has_room_for(cx, &wanted)
     }
 
-    /// After a load or a conversion: reserves what is assigned, even beyond the limit.
+    /// Reserves memory for the partitions that are already assigned, even beyond the limit. Called after a load or a
+    /// conversion.
     pub(super) fn reserve_assigned(&mut self, memory: &MemberMemory) {
         let mut topics = BTreeMap::<Uuid, i32>::new();
         let targets = self.targets.values().flat_map(|target| partitions::iter(target));
@@ -98,7 +99,8 @@ impl ConsumerGroup {
             *count = index.saturating_add(1).max(*count);
         }
 
-        // A classic leader may have assigned any index.
+        // The leader of a classic group may have assigned arbitrarily high partition indexes, so limit the estimate by
+        // the number of partitions that are really assigned.
         let count: usize = self.targets.values().flat_map(|target| target.values()).map(BTreeSet::len).sum();
         let bytes_max = count * (ASSIGNED_PARTITION_BYTES + ASSIGNED_TOPIC_BYTES);
         let bytes = assignment_bytes(topics.values().copied(), self.members.len()).min(bytes_max);
@@ -122,7 +124,8 @@ impl ConsumerGroup {
         self.reservation.charge = memory.pool.charge(CONSUMER_GROUP_BYTES + assignment + matched * MATCHED_TOPIC_BYTES);
     }
 
-    /// The last member has left. Its offsets may keep the group for days, so its tables must not keep their capacity.
+    /// Frees the group's maps after the last member has left. The group may stay in memory for days, until its offsets
+    /// expire.
     pub(super) fn shrink(&mut self) {
         (self.members, self.principal) = (BTreeMap::new(), None);
         self.static_members.shrink_to_fit();

@@ -2,10 +2,10 @@
 //! when a member of the consumer protocol joins, and downgraded when the last such member leaves. An empty group simply
 //! takes the protocol of its next member.
 //!
-//! Deviations: librdkafka's sticky assignors send user data with their assignments. Such groups are upgraded here,
-//! whereas Kafka 4.3.1 refuses. A static classic member that replaces the last member of the consumer protocol causes a
-//! rebalance, which Kafka skips. Only the leader of a classic group watches for new partitions, and without a rebalance
-//! no member knows that it is the leader.
+//! There are two differences from Kafka. First, librdkafka's sticky assignors send user data with their assignments.
+//! Such groups are upgraded here, whereas Kafka 4.3.1 refuses. Second, a static classic member that replaces the last
+//! member of the consumer protocol causes a rebalance, which Kafka skips. Only the leader of a classic group watches
+//! for new partitions, and without a rebalance no member knows that it is the leader.
 
 use super::member::{Classic, ConsumerMember, MemberMetadata, sorted_names};
 use super::partitions::{self, PartitionSet};

@@ -47,7 +47,8 @@ impl Pattern {
         let compile = |translated: &str| compile(translated, text.len());
         let text = re2::translate(text, alphabet);
 
-        // Compile it alone first, because inside the parentheses below, `a)(b` would be balanced.
+        // Compile the pattern alone first, because inside the parentheses that are added below, the invalid `a)(b`
+        // would be balanced.
         compile(&text)?;
 
         // With `(?x)` the pattern may end in a comment, which would swallow the closing parenthesis.

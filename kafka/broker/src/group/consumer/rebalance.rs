@@ -1,6 +1,6 @@
 //! The three steps of a rebalance, which run on every heartbeat: bump the group epoch if something has changed, compute
-//! the target assignment if the group epoch is ahead of it, and reconcile the member with its target. The first two do
-//! their work once per change, and not once per heartbeat.
+//! the target assignment if the group epoch is ahead of the assignment epoch, and reconcile the member with its target.
+//! The first two do their work once per change, and not once per heartbeat.
 
 use super::assignor::{Assignor, Spec, SpecMember};
 use super::member::ConsumerMember;
@@ -49,8 +49,9 @@ impl ConsumerGroup {
         tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was raised");
     }
 
-    /// Computes the target assignment if the group epoch is ahead of it. Within `consumer.assignment.interval.ms` of
-    /// the previous assignment it sets a timer instead, so that several changes share one assignment (KIP-1263).
+    /// Computes the target assignment if the group epoch is ahead of the assignment epoch. Within
+    /// `consumer.assignment.interval.ms` of the previous assignment, this function sets a timer instead, so that
+    /// several changes share one assignment (KIP-1263).
     pub(super) fn assign_if_due(&mut self, step: &mut Step<'_>) {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;

@@ -33,8 +33,8 @@ pub(crate) fn next_assignment(
         MemberState::Stable if member.epoch == target_epoch => return None,
         MemberState::Unrevoked if still_owns(owned, &member.revoking) => return None,
         // The member has acknowledged its revocation, so its epoch increases by one, even if it must revoke more
-        // partitions next. The exception is a revocation that `unsubscribe` started, where the member may already have
-        // the target's epoch.
+        // partitions next. The guard excludes a revocation that `unsubscribe` started: such a member may already have
+        // the target's epoch, and must not pass it.
         MemberState::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
         MemberState::Unrevoked | MemberState::Stable | MemberState::Unreleased => member.epoch,
     };
@@ -78,7 +78,8 @@ pub(crate) fn unsubscribe(
     })
 }
 
-/// Compares the member's assignment with its target. `epoch` is the epoch that it stays in if it has to revoke first.
+/// Compares the member's assignment with its target. `epoch` is the epoch that the member stays in if it has to revoke
+/// partitions first.
 fn compute_next_assignment(
     member: &ConsumerMember,
     epoch: i32,
@@ -94,7 +95,7 @@ fn compute_next_assignment(
         partitions::insert(if stays { &mut assigned } else { &mut revoking }, topic, partition);
     }
 
-    // Until it has revoked, the member gets neither new partitions nor the target's epoch.
+    // Until the member has revoked these partitions, it gets neither new partitions nor the target's epoch.
     if !revoking.is_empty() && still_owns(owned, &revoking) {
         return NextAssignment { epoch, state: MemberState::Unrevoked, assigned, revoking };
     }

@@ -52,7 +52,8 @@ impl Replay for ConsumerGroup {
 
     /// Completes the load: restores the invariants, and restarts the sessions and rebalance timeouts.
     fn finish_replay(&mut self, cx: &mut GroupContext, group: &GroupId) {
-        // The log may have only part of a change, so drop whatever refers to no member.
+        // The log may have only some batches of an update, so drop the targets and regular expressions that belong to
+        // no member.
         self.targets.retain(|id, _| self.members.contains_key(id));
         let has = |text: &Arc<str>| self.members.values().any(|member| member.metadata.pattern() == Some(text));
         self.patterns.retain(|text, _| has(text));
@@ -61,7 +62,8 @@ impl Replay for ConsumerGroup {
         }
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
 
-        // Topics may have changed while the group had no coordinator. This makes the first heartbeat check them.
+        // Topics may have changed while the group had no coordinator. This value matches no `topics_version`, so the
+        // first heartbeat checks the topics again.
         self.checked_topics_version = u64::MAX;
         for (id, member) in &self.members {
             self.restart_session(cx, group, id);

@@ -50,7 +50,8 @@ pub(crate) struct ConsumerGroup {
     pub(crate) subscribed_topic_names: HashMap<Arc<str>, usize>,
     /// The topics that each regular expression matches. Invariant: exactly the expressions that members use.
     pub(crate) patterns: BTreeMap<Arc<str>, Resolved>,
-    /// The client of the last heartbeat. As in Kafka, regular expressions match only the topics that it may describe.
+    /// The client of the last heartbeat. As in Kafka, regular expressions match only the topics that this client is
+    /// authorized to describe.
     pub(crate) principal: Option<Box<crate::Client>>,
     /// The value of `GroupContext::topics_version` when the subscriptions were last checked.
     pub(crate) checked_topics_version: u64,
@@ -129,7 +130,8 @@ impl ConsumerGroup {
         for partition in member.assigned_or_revoking() {
             let since = since.get(&partition).copied().unwrap_or(member.epoch);
             let other = self.owners.insert(partition, Owner { member: id.clone(), since });
-            // `--cfg planted` is the simulator's build with injected bugs, which can break this invariant on purpose.
+            // `planted` is the cfg flag of the simulator's build, in which bugs are "planted" (injected). Such a bug
+            // can break this invariant on purpose.
             let has_injected_bugs = cfg!(planted);
             assert!(
                 other.is_none() || has_injected_bugs,

@@ -1,5 +1,5 @@
 //! Resolves subscriptions to existing topics. Regular expressions are matched again periodically, and when topics
-//! change. A hash shows whether a subscribed topic was created, deleted or expanded.
+//! change. The metadata hash (KIP-1101) shows whether a subscribed topic was created, deleted or expanded.
 
 use super::member::{ConsumerMember, MemberMetadata};
 use super::pattern::Pattern;
@@ -74,7 +74,7 @@ impl ConsumerGroup {
         std::mem::replace(&mut self.metadata_hash, hash) != hash || matches_changed
     }
 
-    /// Returns whether any pattern matches other topics than before.
+    /// Matches all regular expressions again. Returns whether any of them matches other topics than before.
     fn match_all(&mut self, step: &mut Step<'_>) -> bool {
         let written = step.records.len();
         self.matched_ms = step.cx.now.mono_ms;

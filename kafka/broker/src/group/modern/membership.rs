@@ -12,8 +12,9 @@ use protocol::types::Str;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Group epoch and assignment epoch of a new group. As in Kafka it stands for the empty assignment, so the first
-/// computed one has epoch 2. It is not 0, because a heartbeat with member epoch 0 is a join.
+/// Group epoch and assignment epoch of a new group. As in Kafka, this epoch stands for the empty assignment, so the
+/// first computed assignment has epoch 2. The initial epoch is not 0, because a heartbeat with member epoch 0 is a
+/// join.
 pub(crate) const INITIAL_EPOCH: i32 = 1;
 
 /// The member epoch of a heartbeat that joins the group.
@@ -33,9 +34,9 @@ pub(crate) enum MemberState {
     /// The member has its whole target assignment.
     #[default]
     Stable = 0,
-    /// It must revoke partitions before it gets the next epoch. Kafka calls this UNREVOKED_PARTITIONS.
+    /// The member must revoke partitions before it gets the next epoch.
     Unrevoked = 1,
-    /// It waits for other members to revoke partitions. Kafka calls this UNRELEASED_PARTITIONS.
+    /// The member waits for other members to revoke partitions of its target assignment.
     Unreleased = 2,
 }
 

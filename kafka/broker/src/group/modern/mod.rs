@@ -39,10 +39,11 @@ pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
 
     fn member_ids(&self) -> Box<dyn Iterator<Item = &MemberId> + '_>;
 
-    /// The memory charged to the member with this instance id, or else this member id. `None` if it is not a member.
+    /// The memory reservation of the member with this instance id, or else this member id. `None` if it is not a
+    /// member.
     fn charge_of(&self, id: &MemberId, instance: Option<&InstanceId>) -> Option<&Charge>;
 
-    /// Charges the whole group, after a load or a conversion.
+    /// Counts the whole group against the memory limit, after a load or a conversion.
     fn charge_all_to(&mut self, memory: &MemberMemory);
 
     /// Whether a member consumes the topic.
@@ -65,7 +66,8 @@ pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
     /// Tombstones of the whole group except its offsets, in the order that Kafka requires on replay.
     fn tombstones(&self, group: &GroupId) -> Vec<GroupRecord>;
 
-    /// The rules for committed offsets. A type without them refuses commits, never expires and is never converted.
+    /// The rules for committed offsets, or `None` for share groups. A group without these rules rejects offset commits,
+    /// never expires and is never converted.
     fn offset_rules(&self) -> Option<&dyn OffsetRules>;
 
     fn has_member(&self, id: &MemberId) -> bool {

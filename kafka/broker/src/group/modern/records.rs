@@ -1,6 +1,7 @@
 //! The framing of records that consumer, share and streams groups have in common.
 //!
-//! Kafka has one key type per record. Those of a group all have the same fields, and so do those of a member.
+//! Kafka has one key type per record. The keys of a group's records all begin with the group id, and the keys of a
+//! member's records with the group id and the member id.
 
 use crate::group::ids::{GroupId, MemberId};
 use crate::group::records::{GroupRecord, prefixed};
@@ -15,7 +16,7 @@ pub(crate) struct RecordTypes {
     /// The records of a member, in the order in which Kafka's replay requires their tombstones.
     pub(crate) of_member: [i16; 3],
     pub(crate) of_group: &'static [i16],
-    /// Those whose tombstone ends the group.
+    /// The key types whose tombstone deletes the group.
     pub(crate) ending: &'static [i16],
 }
 
@@ -24,7 +25,7 @@ pub(crate) struct RecordTypes {
 pub(crate) struct ModernRecord<'a> {
     pub(crate) kind: i16,
     pub(crate) group: GroupId,
-    /// Empty in a record of the group.
+    /// Empty in a record that is not about one member.
     pub(crate) member: MemberId,
     /// The fields of the key that follow these ids.
     pub(crate) key: Reader<'a>,

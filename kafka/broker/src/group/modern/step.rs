@@ -43,7 +43,7 @@ impl<'a> Step<'a> {
 }
 
 /// An FNV hash of the ids and partition counts of those topics that exist. `names` must be sorted. Kafka uses another
-/// hash, so the epoch of a group that it wrote is bumped once.
+/// hash, so a group that was migrated from Kafka gets one extra bump of its group epoch.
 pub(crate) fn hash_topics(image: &MetadataImage, names: impl IntoIterator<Item = impl AsRef<str>>) -> i64 {
     let topics = names.into_iter().filter_map(|name| image.topic(name.as_ref()));
     let bytes = topics.flat_map(|topic| topic.id.0.into_iter().chain(partition_count(topic).to_be_bytes()));

@@ -2,8 +2,8 @@
 //! response waits until those records and all earlier ones of the group are durable, so a client never sees state that
 //! a restart could lose. The exception is a single record that exceeds the maximum batch size, which is never stored.
 //!
-//! A failed append is not rolled back in memory: the members saw nothing of it, and retry. Instead, the group's next
-//! update writes a snapshot, which here means all records of the group.
+//! A failed append is not rolled back in memory: the members get an error in place of the new state, and retry.
+//! Instead, the group's next update writes a snapshot, which here means all records of the group.
 
 use super::{ModernGroup, Step};
 use crate::group::classic::join::JoinReply;
@@ -51,12 +51,13 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
 /// Tracks how far the log has caught up with a group's state in memory.
 #[derive(Debug, Default)]
 pub(crate) struct PersistenceState {
-    /// An append has failed, so the group's next update writes all of its records again.
+    /// An append has failed, so the group's next update writes a snapshot: all of the group's records.
     needs_snapshot: bool,
     /// Removed members whose tombstones are not known to be durable.
     removed_members: BTreeSet<MemberId>,
     last_append: Option<AppendToken>,
-    /// The error of the latest failed append, and the last append that was in flight then.
+    /// The error of the latest failed append, and the group's newest append at the time of that failure. The responses
+    /// of all appends up to that one get the error.
     failed_through: Option<(ErrorCode, AppendToken)>,
 }
 
@@ -79,7 +80,7 @@ impl PersistenceState {
                 tracing::warn!(%group, ?error, "a change of a group was not stored");
                 self.needs_snapshot = true;
                 // MESSAGE_TOO_LARGE does not fail the appends behind it. The oversized record recurs in every snapshot,
-                // so every member's responses would fail for as long as the record's member stays.
+                // so the responses to all members would otherwise fail until the member with that record has left.
                 if error != ErrorCode::MessageTooLarge {
                     self.failed_through = self.last_append.map(|last| (error, last));
                 }

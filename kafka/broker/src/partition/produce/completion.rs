@@ -59,7 +59,9 @@ impl<S: Storage> Partitions<S> {
         self.appends.acknowledged.pop_front()
     }
 
-    /// The log is durable up to `durable`, as the topic's `durability` defines it.
+    /// Handles storage's report that the local log is durable up to `durable`: flushed or only written, depending on
+    /// the topic's `durability` config. In this module, *durable* refers to the local log, and *committed* means below
+    /// the high watermark.
     pub(in crate::partition) fn handle_durable(&mut self, key: PartitionKey, durable: Offset) {
         let Some(partition) = self.table.get_mut(&key) else { return };
         if durable <= partition.offsets.durable() {
@@ -175,7 +177,8 @@ impl<S: Storage> Partitions<S> {
             Waiter::Produce(reply_to, _) => self.fail_produce(reply_to, code.into()),
             Waiter::TxnMarker(reply_to) => self.respond(reply_to, PartitionResponse::WriteTxnMarker(Err(code))),
             Waiter::Internal(callback) => self.appends.internal_results.push_back((callback, Err(code))),
-            // The next leader's coordinator loads the log.
+            // A coordinator was waiting to load this log. No response is needed, because the next leader's coordinator
+            // loads it.
             Waiter::Replay(_) => {}
             Waiter::ListOffsets(reply_to, ..) => self.respond(reply_to, PartitionResponse::ListOffsets(Err(code))),
         }

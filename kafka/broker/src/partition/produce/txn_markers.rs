@@ -29,13 +29,14 @@ impl<S: Storage> Partitions<S> {
     ) -> Result<Attempt, ProduceError> {
         let TxnMarkerParams { producer_id, epoch, marker, .. } = *params;
 
-        // A region failover rolls back the commits that were only partly replicated. It does so with a rollback
-        // marker: an abort marker that also aborts committed records.
+        // A failover to another region rolls back the committed transactions whose records had reached that region only
+        // in part. It does so with a rollback marker: an abort marker that also aborts committed records.
         let is_rollback = is_rollback_marker(marker);
         let partition = self.partition(&key)?;
 
-        // In a cluster that now replicates another region, a marker is appended only if its transaction began with this
-        // cluster's own writes. Any other marker is acknowledged without being appended.
+        // A read-only cluster replicates its partitions from another region, markers included. It appends a marker
+        // itself only for a transaction that began while this cluster was still writable. Any other marker is
+        // acknowledged without being appended.
         let open = partition.producers.transactions.open_transaction(producer_id);
         if partition.region.is_read_only()
             && partition.leader().is_ok()
@@ -88,7 +89,8 @@ impl<C> Partition<C> {
     /// Rejects a marker from a fenced coordinator, or for an earlier transaction of the producer.
     fn check_marker(&self, params: &TxnMarkerParams) -> Result<(), ErrorCode> {
         let TxnMarkerParams { producer_id, epoch, marker, bumps_epoch, .. } = *params;
-        // The highest producer id is reserved for the markers with which a mirror skips offsets deleted at its source.
+        // The highest producer id is reserved: `ringlog mirror` writes markers with it, to skip the offsets that the
+        // source cluster has deleted.
         if !(0..Marker::GAP_PRODUCER_ID).contains(&producer_id) || epoch < 0 {
             return Err(ErrorCode::InvalidRequest);
         }

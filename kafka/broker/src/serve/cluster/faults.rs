@@ -1,5 +1,6 @@
-//! The faults that a node reports to `ringlog cluster status`, from whichever shard has the connection. Those for which
-//! a node gives up its leaderships are detected in [`health`](crate::cluster::health).
+//! The faults that a node reports to `ringlog cluster status`. Every shard keeps them, because any shard may receive
+//! that request. The faults that make a node give up its partition leaderships are detected in
+//! [`health`](crate::cluster::health).
 
 use crate::io::ShardId;
 use crate::metadata::MetadataImage;
@@ -23,8 +24,8 @@ impl Faults {
     /// Whether the node has this fault.
     pub(in crate::serve) fn has(&self, image: &MetadataImage, cause: Sickness) -> bool {
         match cause {
-            // Damage is not reported while a log directory is missing: its remedy would discard records that come back
-            // with the directory.
+            // Corruption is not reported while a log directory is missing: the operator would be advised to discard
+            // records that return with the directory.
             Sickness::ReplicaDamaged => !self.damaged_shards.is_empty() && !image.health().is_dir_gone,
             Sickness::NotVoter => self.has_lost_vote,
             Sickness::RecoveryUnfinished | Sickness::RestoreUnfinished => image.unfinished_recovery() == Some(cause),

@@ -1,5 +1,5 @@
-//! The in-process link between a node and its own controller. It carries the same requests as a connection, between
-//! shards instead of sockets, so it needs no listener, credentials or reachable address.
+//! The in-process connection between a node and its own controller. It carries the same requests as a connection,
+//! between shards instead of sockets, so it needs no listener, credentials or reachable address.
 
 use super::Cluster;
 use crate::client::{Identity, loopback};
@@ -16,7 +16,8 @@ pub(in crate::serve) const IN_PROCESS_CONN: ConnId = ConnId(u64::MAX);
 impl<S: Storage> Broker<S> {
     pub(super) fn send_local_requests(&mut self) {
         while let Some((seq, channel, frame)) = self.cluster.links.local_requests.pop_front() {
-            // The node needs no ACL. A client's request is in an envelope, and is authorized as that client.
+            // The node's own requests are authorized without an ACL. A forwarded client request is in an Envelope, and
+            // is authorized as that client.
             let address = SocketAddr::from(([127, 0, 0, 1], 0));
             let identity = Some(Arc::new(Identity { principal: loopback::NODE_PRINCIPAL.to_owned(), by_token: false }));
             let client =

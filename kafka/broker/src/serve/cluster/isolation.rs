@@ -2,8 +2,8 @@
 //!
 //! A node that is partitioned from its peers, or whose metadata log hangs, keeps describing itself as the leader.
 //! Clients refresh their metadata over a connection that they already have, so an error code would not move them, but a
-//! closed connection does. New connections stay open for a while, so that reads and tools work if this node is in fact
-//! the only survivor.
+//! closed connection does. A new connection stays open for two seconds, so that reads and tools work if this node is in
+//! fact the only survivor.
 
 use super::Cluster;
 use crate::cluster::health::DirHealth;
@@ -14,7 +14,7 @@ use crate::serve::connections::Context;
 use crate::serve::host::Effect;
 use crate::{Broker, BrokerSettings, Chunk, Control, Now, Origin, Storage};
 
-/// A connection is closed this long after its first Produce, Fetch or group request.
+/// On an isolated node, a connection is closed this long after its first Produce, Fetch or group request.
 const CONNECTION_AGE_US: u64 = 2_000_000;
 
 impl<S: Storage> Broker<S> {

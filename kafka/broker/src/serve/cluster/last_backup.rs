@@ -1,4 +1,5 @@
-//! Brings the backup up to date when the node stops: first with a [`FinalRestorePoint`], and finally with the shard's stream.
+//! Brings the backup up to date when the node stops: first with a [`FinalRestorePoint`], and then by uploading the
+//! shard's remaining records.
 
 use super::context;
 use crate::backup::final_restore_point::FinalRestorePoint;
@@ -12,8 +13,8 @@ use crate::{Broker, Storage};
 const GAPS_LOGGED_MAX: usize = 10;
 
 impl<S: Storage> Broker<S> {
-    /// Whether the backup has all records that this shard has acknowledged, or is disabled or fenced. A shutdown waits
-    /// for that.
+    /// Whether the backup has all records that this shard has acknowledged, or the backup is disabled or fenced. A
+    /// shutdown waits until this is true.
     #[doc(hidden)]
     pub fn is_backed_up(&self) -> bool {
         let status = self.partitions.tiering_status();

@@ -103,7 +103,7 @@ impl<S: Storage> Broker<S> {
         self.cluster.membership.as_ref()?.log_failure()
     }
 
-    /// Handles a failure of the metadata log. A node with peers exits, so that they take over. A single node keeps
+    /// Handles a failure of the metadata log. A node with peers exits, so that the peers take over. A single node keeps
     /// serving its partitions.
     pub(super) fn metadata_log_failed(&mut self, reason: String) {
         let keeps_serving = self.is_ready() && !self.image.has_peers();
@@ -121,8 +121,8 @@ impl<S: Storage> Broker<S> {
     pub(in crate::serve) fn store_for_next_start(&mut self) {
         self.effects.extend(self.cluster.replica_check.checkpoint(&mut self.partitions).map(Effect::Cluster));
 
-        // A node that is leaving the quorum stores no snapshot, unless it is a single node: there, a snapshot is the
-        // only backup of the metadata in the log.
+        // A node that is leaving the quorum stores no snapshot, unless it is a single node: a single node has no other
+        // replica, so the snapshot is its only second copy of the metadata.
         if let Some(membership) =
             self.cluster.membership.as_ref().filter(|it| !it.is_leaving() || !self.image.has_peers())
         {
@@ -130,7 +130,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// The bytes that the disk probe writes to a log directory. The next start passes it to
+    /// The bytes that the disk probe writes to a log directory. The next start passes them to
     /// [`Broker::adopt_previous_run`]. On shard 0.
     #[doc(hidden)]
     pub fn probe_contents(&self, dir: DirId) -> Vec<u8> {
@@ -214,7 +214,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Performs the quorum's outputs: responses, disk writes, commits and leader changes.
+    /// Executes the quorum's effects: responses, disk writes, commits and leader changes.
     pub(super) fn drain_quorum(&mut self) {
         while let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster())
             && let Some(event) = membership.poll_event(context!(self), cluster)

@@ -1,5 +1,5 @@
-//! Drives everything that talks to other nodes. Inputs only record what happened. The resulting work is done once per
-//! tick, in [`Broker::drive_cluster`], so that one request covers many partitions.
+//! Drives all of a shard's communication with other nodes. Inputs only record what happened. The resulting work is done
+//! once per iteration of the event loop, in [`Broker::drive_cluster`], so that one request covers many partitions.
 //!
 //! Shard 0 has the node's [`Membership`] of the quorum, and the [`Forwards`] to the active controller. Every shard has
 //! its replica [`Fetchers`], a periodic [`ReplicaCheck`], and a link to the other [`Region`].
@@ -112,7 +112,8 @@ pub(crate) struct Cluster<C> {
     replica_check: ReplicaCheck,
     /// Partitions are assigned to shards by the map from [`Broker::adopt_shard_map`], instead of by `shard_of`.
     pub(super) has_shard_map: bool,
-    /// The first image, after shard 0 has sent it to the other shards and until it applies it at its next input.
+    /// The first metadata image, between the moment when shard 0 has sent it to the other shards and shard 0's next
+    /// event, at which shard 0 applies it too.
     pub(super) first_image: Option<Arc<MetadataImage>>,
     /// See [`Broker::is_isolated`].
     is_isolated: bool,
@@ -185,7 +186,7 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Takes the last [`Broker::probe_contents`] of each log directory, empty where unreadable, and the last
-    /// [`Broker::committed_metadata`] that was stored. Call it on shard 0 of a node with a shared metadata log, before
+    /// [`Broker::committed_metadata`] that was stored. Call it on shard 0 of a node with a configured quorum, before
     /// [`Broker::start`].
     #[doc(hidden)]
     pub fn adopt_previous_run(&mut self, probe_contents: Vec<Vec<u8>>, committed: raft::OffsetAndEpoch) {
@@ -412,7 +413,8 @@ impl<S: Storage> Broker<S> {
         }
 
         if self.image.generation() != old.generation() {
-            // Another region has been the primary, and has assigned the ids that remain in this shard's blocks.
+            // The region generation has changed, so the cluster in another region has been the primary meanwhile. That
+            // cluster may have assigned the producer ids that remain in this shard's blocks.
             self.producer_ids.block = Block::default();
             self.coordinators.transactions.coordinator.producer_ids = Block::default();
         }

@@ -1,4 +1,5 @@
-//! Drives the upkeep of a shard's replicas: the periodic replica check, repairs, the region link and restore points.
+//! Drives a shard's background work on replicas: the periodic replica check, the repair of corrupt replicas,
+//! replication between regions (the *region link*), and the backup's restore points.
 
 use super::context;
 use crate::backup::points::{RestorePoints, SampleCall};
@@ -89,7 +90,8 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Sets the replica aside and copies it again, once its leader is known to be a good source.
+    /// Moves the local replica out of service and replicates it again from the start, once the leader is known to have
+    /// a readable copy.
     fn replace_when_safe(&mut self, key: PartitionKey) {
         if self.partitions.with_repairs(|repairs| repairs.may_set_aside(key, &self.image)) {
             self.replace_replica(key);
@@ -114,7 +116,8 @@ impl<S: Storage> Broker<S> {
         self.with_staged_changes(|broker| {
             broker.cluster.region.begin_turn(controller_context!(broker), controller_epoch, timer);
 
-            // A standalone broker leads a quorum of its own, in the epoch of its log.
+            // A broker without a controller listener is the only voter of its own quorum. Its controller epoch is the
+            // epoch of its metadata log.
             let is_active = broker.controller_host.controller().is_some() && !broker.cluster.is_shutdown_complete;
             let epoch = is_active.then(|| controller_epoch.unwrap_or(LeaderEpoch(broker.image.quorum().epoch)));
             broker.cluster.restore_points.drive(controller_context!(broker), epoch, timer);
@@ -125,7 +128,8 @@ impl<S: Storage> Broker<S> {
         });
     }
 
-    /// A standby does this too, and registers a wrong password.
+    /// Verifies that the backup's latest restore point is readable. A standby controller does this too, and reports a
+    /// wrong backup password in its ControllerRegistration.
     fn audit_restore_point(&mut self, controller_epoch: Option<LeaderEpoch>, timer: &mut Timer) {
         let is_standby = self.cluster.membership.is_some() && self.settings.cluster().controller.is_some();
         if controller_epoch.is_none() && !is_standby {

@@ -130,7 +130,7 @@ impl<C: Chunk> Request<C> {
     /// Limits the number of array items, except in requests between nodes: a node would retry a rejected request
     /// forever.
     fn reader(&self) -> Reader<'_> {
-        let is_from_node = self.client.is_at_controller || self.header.key == ApiKey::WriteTxnMarkers;
+        let is_from_node = self.client.is_on_controller_listener || self.header.key == ApiKey::WriteTxnMarkers;
         let body = &self.frame[self.body..];
         if is_from_node { Reader::new(body) } else { Reader::of_request(body) }
     }

@@ -57,14 +57,20 @@ pub(crate) struct DiskQueue<T> {
     outstanding: Option<T>,
     done_count: u64,
     /// The value that `done_count` will have once the last `SaveState` has completed.
-    saved_at_count: u64,
+    last_save_state_count: u64,
     /// The value that `done_count` will have once the last queued operation other than a read has completed.
-    written_at_count: u64,
+    last_write_count: u64,
 }
 
 impl<T> DiskQueue<T> {
     pub(crate) fn new() -> Self {
-        DiskQueue { waiting: VecDeque::new(), outstanding: None, done_count: 0, saved_at_count: 0, written_at_count: 0 }
+        DiskQueue {
+            waiting: VecDeque::new(),
+            outstanding: None,
+            done_count: 0,
+            last_save_state_count: 0,
+            last_write_count: 0,
+        }
     }
 
     pub(crate) fn push(&mut self, op: DiskOp, completion: T) {
@@ -76,8 +82,8 @@ impl<T> DiskQueue<T> {
         let count = self.done_count + u64::from(self.outstanding.is_some()) + self.waiting.len() as u64 + 1;
         match op {
             DiskOp::Read { .. } | DiskOp::ReadSnapshot { .. } => {}
-            DiskOp::SaveState(_) => (self.saved_at_count, self.written_at_count) = (count, count),
-            _ => self.written_at_count = count,
+            DiskOp::SaveState(_) => (self.last_save_state_count, self.last_write_count) = (count, count),
+            _ => self.last_write_count = count,
         }
         self.waiting.push_back((op, completion));
     }
@@ -101,11 +107,11 @@ impl<T> DiskQueue<T> {
     }
 
     pub(crate) fn is_saving_state(&self) -> bool {
-        self.done_count < self.saved_at_count
+        self.done_count < self.last_save_state_count
     }
 
     pub(crate) fn is_writing(&self) -> bool {
-        self.done_count < self.written_at_count
+        self.done_count < self.last_write_count
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -189,7 +189,7 @@ impl<'a> Access<'a> {
             Some(ResourceType::Group) => self.group(name),
             // Kafka's controllers require this permission. ALTER_CONFIGS, which brokers require, also works here.
             Some(ResourceType::BrokerLogger)
-                if self.client.is_at_controller
+                if self.client.is_on_controller_listener
                     && self.key == ApiKey::IncrementalAlterConfigs
                     && self.unaudited().may_on_cluster(Operation::ClusterAction) =>
             {

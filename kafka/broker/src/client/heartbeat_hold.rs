@@ -50,7 +50,7 @@ pub enum HoldEndReason {
 
 /// A connection's heartbeat that has no response yet. The coordinator may be holding that response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct OpenHeartbeat {
+pub(crate) struct PendingHeartbeat {
     /// The request's sequence number on its connection.
     pub(crate) seq: u64,
     /// The shard that coordinates the heartbeat's group.

@@ -27,8 +27,8 @@ pub struct Client {
     pub peer: SocketAddr,
     /// The local address that the client connected to. A wildcard listener advertises it.
     pub local: SocketAddr,
-    /// It is connected to a controller listener.
-    pub(crate) is_at_controller: bool,
+    /// The client is connected to a controller listener.
+    pub(crate) is_on_controller_listener: bool,
     /// Whether the responses to its heartbeats may be delayed.
     pub(crate) heartbeat_hold: HeartbeatHold,
     /// `None` for an anonymous client.
@@ -43,7 +43,7 @@ impl Client {
         Client {
             peer,
             local,
-            is_at_controller: false,
+            is_on_controller_listener: false,
             heartbeat_hold: HeartbeatHold::None,
             identity: None,
             throttle_ms: 0,
@@ -52,7 +52,7 @@ impl Client {
 
     /// An anonymous client on a controller listener.
     pub fn at_controller(peer: SocketAddr, local: SocketAddr) -> Client {
-        Client { is_at_controller: true, ..Client::new(peer, local) }
+        Client { is_on_controller_listener: true, ..Client::new(peer, local) }
     }
 
     /// Adds the subject of a certificate that the transport has verified. `ssl.principal.mapping.rules` turn it into a

@@ -82,7 +82,7 @@ impl ClockWatch {
 
     /// Call it before [`ClockWatch::check_health`]. `needs_peer` is whether this is a broker with other nodes in
     /// its cluster.
-    pub(crate) fn note_wait(&mut self, needs_peer: impl FnOnce() -> bool, now_ms: u64) {
+    pub(crate) fn record_wait_for_peer(&mut self, needs_peer: impl FnOnce() -> bool, now_ms: u64) {
         let is_waiting = self.health.time == ClusterTime::Unknown && !self.health.is_skewed && needs_peer();
         self.waiting_since_ms = self.waiting_since_ms.or(Some(now_ms)).filter(|_| is_waiting);
         let is_unconfirmed = self.waiting_since_ms.is_some_and(|ms| now_ms >= ms + UNCONFIRMED_MS);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_counts_once_it_has_lasted_and_a_wrong_start_at_once() {
+    fn a_clock_jump_is_skew_after_a_delay_and_a_wrong_clock_at_startup_at_once() {
         let mut node = Node::default();
         assert_eq!(node.run(5, 59_000, agreed), (false, false));
         assert_eq!(node.run(2, DAY_MS, agreed), (false, false));

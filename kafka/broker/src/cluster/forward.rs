@@ -42,7 +42,7 @@ pub(crate) const PRINCIPAL_VERSION: [u8; 2] = [0, 0];
 
 type Context<'a> = super::context::Context<'a, ForwardCall>;
 /// A completed request: who sent it, and its response.
-pub(crate) type Ended<C> = (ForwardedFor<C>, Result<Vec<u8>, Rejection>);
+pub(crate) type Completed<C> = (ForwardedFor<C>, Result<Vec<u8>, Rejection>);
 
 /// What a request to the controller is for.
 #[derive(Debug)]
@@ -72,14 +72,14 @@ enum Step {
     },
     Sent,
     /// Holds the response's header and body until the metadata log has been applied up to this offset.
-    Answered(Vec<u8>, i64),
+    Responded(Vec<u8>, i64),
 }
 
 #[derive(Debug)]
 struct Forward<C> {
     /// The request's header and body.
     request: C,
-    asker: ForwardedFor<C>,
+    originator: ForwardedFor<C>,
     step: Step,
     /// When to request the end of the controller's log, if that is needed.
     describe_at_ms: Option<u64>,
@@ -94,7 +94,7 @@ pub(crate) struct Forwards<C> {
     next_id: u64,
     /// When the initial SCRAM users are sent next. `u64::MAX` once the metadata has had a user.
     first_users_ms: u64,
-    ended: VecDeque<Ended<C>>,
+    ended: VecDeque<Completed<C>>,
 }
 
 impl<C: Chunk> Forwards<C> {
@@ -103,19 +103,19 @@ impl<C: Chunk> Forwards<C> {
     }
 
     /// The next request that is complete, with the header and body of its response. Poll after every other call.
-    pub(crate) fn poll_ended(&mut self) -> Option<Ended<C>> {
+    pub(crate) fn poll_completed(&mut self) -> Option<Completed<C>> {
         self.ended.pop_front()
     }
 
     pub(crate) fn handle_response(&mut self, cx: &mut Context<'_>, call: ForwardCall, outcome: &Outcome<C>) {
         match call {
-            ForwardCall::Forward(id) => self.forward_answered(cx, id, outcome),
-            ForwardCall::MetadataEnd(id) => self.metadata_end_told(cx, id, outcome),
+            ForwardCall::Forward(id) => self.handle_forward_response(cx, id, outcome),
+            ForwardCall::MetadataEnd(id) => self.handle_metadata_end_response(cx, id, outcome),
         }
     }
 
-    fn end(&mut self, asker: ForwardedFor<C>, response: Result<Vec<u8>, Rejection>) {
-        self.ended.push_back((asker, response));
+    fn end(&mut self, originator: ForwardedFor<C>, response: Result<Vec<u8>, Rejection>) {
+        self.ended.push_back((originator, response));
     }
 
     /// Requests that the controller create topics with the defaults for their names. The `waiting` request is returned
@@ -159,12 +159,12 @@ impl<C: Chunk> Forwards<C> {
         }
     }
 
-    pub(crate) fn begin(&mut self, cx: &mut Context<'_>, request: C, asker: ForwardedFor<C>) {
+    pub(crate) fn begin(&mut self, cx: &mut Context<'_>, request: C, originator: ForwardedFor<C>) {
         // A Metadata response for other topics must not wait for a topic that cannot be created.
-        let is_hopeless = matches!(asker, ForwardedFor::Topics(_)) && cx.image.controller_id().is_none();
-        if is_hopeless || self.by_id.len() >= FORWARDED_MAX {
+        let lacks_controller = matches!(originator, ForwardedFor::Topics(_)) && cx.image.controller_id().is_none();
+        if lacks_controller || self.by_id.len() >= FORWARDED_MAX {
             return self.end(
-                asker,
+                originator,
                 Err(Rejection::new(ErrorCode::RequestTimedOut, "Too many requests are waiting for the controller")),
             );
         }
@@ -172,7 +172,7 @@ impl<C: Chunk> Forwards<C> {
         let deadline_ms = cx.now.mono_ms + CONTROLLER_WAIT_MS;
         self.by_id.insert(
             self.next_id,
-            Forward { request, asker, step: Step::Unsent { at_ms: 0 }, describe_at_ms: None, deadline_ms },
+            Forward { request, originator, step: Step::Unsent { at_ms: 0 }, describe_at_ms: None, deadline_ms },
         );
         cx.wake();
     }
@@ -184,7 +184,7 @@ impl<C: Chunk> Forwards<C> {
     }
 
     /// Stops sending the initial SCRAM users once the metadata has had a user.
-    pub(crate) fn follow_users(&mut self, image: &MetadataImage) {
+    pub(crate) fn stop_first_users_once_added(&mut self, image: &MetadataImage) {
         if !self.lacks_bootstrap_users(image) {
             self.first_users_ms = u64::MAX;
         }
@@ -221,13 +221,13 @@ impl<C: Chunk> Forwards<C> {
             Step::Sent => false,
             // A change of `cordoned.log.dirs` reaches the controller in a heartbeat. Wait for that too, so that the
             // change applies to the next topic that the client creates.
-            Step::Answered(_, version) if version <= applied && !has_unregistered_cordons(cx.image) => true,
+            Step::Responded(_, end_offset) if end_offset <= applied && !has_unregistered_cordons(cx.image) => true,
             _ => timer.is_due(forward.deadline_ms),
         });
-        for (_, Forward { asker, step, .. }) in ended.collect::<Vec<_>>() {
+        for (_, Forward { originator, step, .. }) in ended.collect::<Vec<_>>() {
             match step {
-                Step::Answered(answer, _) => self.end(asker, Ok(answer)),
-                _ => self.end(asker, Err(Rejection::new(ErrorCode::RequestTimedOut, NO_CONTROLLER))),
+                Step::Responded(response, _) => self.end(originator, Ok(response)),
+                _ => self.end(originator, Err(Rejection::new(ErrorCode::RequestTimedOut, NO_CONTROLLER))),
             }
         }
         self.request_metadata_ends(cx, timer);
@@ -237,7 +237,7 @@ impl<C: Chunk> Forwards<C> {
                 continue;
             }
             forward.step = Step::Sent;
-            let call = match &forward.asker {
+            let call = match &forward.originator {
                 ForwardedFor::Client(request) | ForwardedFor::Topics(Some(request)) => {
                     enveloped(&forward.request, &request.client)
                 }
@@ -261,9 +261,9 @@ impl<C: Chunk> Forwards<C> {
         }
     }
 
-    fn forward_answered(&mut self, cx: &mut Context<'_>, id: u64, outcome: &Outcome<C>) {
+    fn handle_forward_response(&mut self, cx: &mut Context<'_>, id: u64, outcome: &Outcome<C>) {
         let Some(mut forward) = self.by_id.remove(&id) else { return };
-        let response = match forward.asker {
+        let response = match forward.originator {
             ForwardedFor::Client(_) | ForwardedFor::Topics(Some(_)) | ForwardedFor::StreamsTopics(..) => {
                 outcome.read(EnvelopeResponse::decode)
             }
@@ -271,8 +271,8 @@ impl<C: Chunk> Forwards<C> {
             ForwardedFor::FirstUsers => as_envelope(outcome, ADD_USERS),
         };
         match response {
-            Ok(EnvelopeResponse { error_code: 0, response_data: Some(answer) }) => {
-                (forward.step, forward.describe_at_ms) = (Step::Answered(answer.to_vec(), i64::MAX), Some(0));
+            Ok(EnvelopeResponse { error_code: 0, response_data: Some(response) }) => {
+                (forward.step, forward.describe_at_ms) = (Step::Responded(response.to_vec(), i64::MAX), Some(0));
                 forward.deadline_ms = cx.now.mono_ms + CONTROLLER_WAIT_MS;
             }
             Ok(EnvelopeResponse { error_code, .. }) if error_code != ErrorCode::NotController.code() => {
@@ -281,7 +281,7 @@ impl<C: Chunk> Forwards<C> {
                     .filter(|code| *code != ErrorCode::None)
                     .unwrap_or(ErrorCode::UnknownServerError);
                 return self.end(
-                    forward.asker,
+                    forward.originator,
                     Err(Rejection::new(code, format!("The controller refuses the request: {code}"))),
                 );
             }
@@ -290,14 +290,14 @@ impl<C: Chunk> Forwards<C> {
         self.by_id.insert(id, forward);
     }
 
-    fn metadata_end_told(&mut self, cx: &mut Context<'_>, id: u64, outcome: &Outcome<C>) {
+    fn handle_metadata_end_response(&mut self, cx: &mut Context<'_>, id: u64, outcome: &Outcome<C>) {
         let forward = self.by_id.get_mut(&id);
-        let Some(Forward { step: Step::Answered(_, version), describe_at_ms, .. }) = forward else { return };
+        let Some(Forward { step: Step::Responded(_, end_offset), describe_at_ms, .. }) = forward else { return };
         let response = outcome.read(DescribeQuorumResponse::decode).unwrap_or_default();
         match response.topics.first().and_then(|topic| topic.partitions.first()) {
-            _ if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() => *version = 0,
+            _ if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() => *end_offset = 0,
             Some(log) if log.error_code == ErrorCode::None.code() && log.high_watermark > 0 => {
-                *version = log.high_watermark
+                *end_offset = log.high_watermark
             }
             // The controller has failed since it responded. The change is committed, so request the log end from the
             // next controller.

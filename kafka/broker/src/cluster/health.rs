@@ -80,7 +80,7 @@ struct Watched {
     forecast: DiskForecast,
     /// When the current run of failed probes began.
     failing_since_ms: Option<u64>,
-    /// See [`Watchdog::note_presence`].
+    /// See [`Watchdog::record_dir_presence`].
     is_gone: bool,
 }
 
@@ -156,7 +156,7 @@ impl Watchdog {
 
     /// In a single-node cluster, records whether the probe has found the directory. While a directory is missing, its
     /// logs look corrupt, and must not be reported as such.
-    pub(crate) fn note_presence(&mut self, id: DirId, result: &Probed) {
+    pub(crate) fn record_dir_presence(&mut self, id: DirId, result: &Probed) {
         let Some(dir) = self.dirs.get_mut(usize::from(id.0)) else { return };
         match result {
             Probed::Gone(_) if !dir.is_gone => {
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn only_lasting_errors_take_a_directory_offline_and_for_good() {
+    fn only_persistent_errors_take_a_directory_offline_and_it_stays_offline() {
         use DirHealth::*;
         let errors = |count| [vec![(0, Probed::Failed("EIO".into())); count], vec![(0, free(900))]].concat();
         assert_eq!(states(&[errors(8), errors(8)].concat()), [Healthy]);

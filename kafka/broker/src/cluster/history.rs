@@ -69,8 +69,8 @@ impl HistoryKeeper {
 
         // The keeper may be the only broker that cannot reach the bucket. So the other brokers renew in its place after
         // one and a half intervals, before a copy of the cluster could conclude that the claim was abandoned.
-        let is_stand_in = timer.is_due(pending.1 + interval_ms + interval_ms / 2);
-        if keeper(image) != Some(image.settings().node_id) && !is_stand_in {
+        let is_keeper_overdue = timer.is_due(pending.1 + interval_ms + interval_ms / 2);
+        if keeper(image) != Some(image.settings().node_id) && !is_keeper_overdue {
             return None;
         }
 

@@ -219,11 +219,11 @@ impl BrokerLifecycle {
         if !last.log_dirs.is_empty() && last.log_dirs.iter().all(is_current) {
             return false;
         }
-        let has_other_past = !self.past.incarnations.is_empty();
+        let has_other_incarnations = !self.past.incarnations.is_empty();
         if ids.get(cluster.metadata_directory).is_some_and(|id| last.log_dirs.contains(id)) {
-            has_other_past || self.was_empty
+            has_other_incarnations || self.was_empty
         } else {
-            has_other_past && !settings.is_for_partitions(cluster.metadata_directory)
+            has_other_incarnations && !settings.is_for_partitions(cluster.metadata_directory)
         }
     }
 

@@ -72,14 +72,14 @@ impl MetadataReplica {
         now: Now,
         settings: &Arc<BrokerSettings>,
         cluster: &ClusterSettings,
-        found: &FoundMetadata,
+        on_disk: &FoundMetadata,
         restored: Option<Replay>,
         log_end_before_loss: OffsetAndEpoch,
     ) -> Result<Self, Box<dyn Error>> {
-        let (mut replay, mut checked, mut snapshot) =
+        let (mut replay, mut validated_snapshot, mut snapshot) =
             (Replay::new(empty_image(settings)), raft::Snapshot::default(), Default::default());
-        if let Some((id, bytes)) = &found.snapshot {
-            (checked, snapshot) = (SnapshotReader::new(*id).read(bytes)?.finish()?, (*id, bytes.len()));
+        if let Some((id, bytes)) = &on_disk.snapshot {
+            (validated_snapshot, snapshot) = (SnapshotReader::new(*id).read(bytes)?.finish()?, (*id, bytes.len()));
             // The bootstrap snapshot, at offset 0, is not applied. The first leader copies what is needed from it into
             // the log.
             if id.offset > 0 && (restored.is_none() || cfg!(debug_assertions)) {
@@ -90,14 +90,14 @@ impl MetadataReplica {
                 replay = restored;
             }
         }
-        let mut recovery =
-            Recovery::new(found.state, checked, found.log_start)?.with_log_end_before_loss(log_end_before_loss);
-        recovery.replay(&found.log)?;
+        let mut recovery = Recovery::new(on_disk.state, validated_snapshot, on_disk.log_start)?
+            .with_log_end_before_loss(log_end_before_loss);
+        recovery.replay(&on_disk.log)?;
         let mut config = config(settings, cluster)?;
         if !cluster.has_quorum_address() {
             make_only_voter(&mut config, settings, recovery.voters())?;
         }
-        let recovered = cluster.controller.as_ref().and_then(|_| recovered_image(&replay, &found.log));
+        let recovered = cluster.controller.as_ref().and_then(|_| recovered_image(&replay, &on_disk.log));
         if recovered.as_ref().is_some_and(|image| awaits_first_election_after_recovery(image, settings.node_id)) {
             recovery = recovery.with_candidacy_suspended();
         }
@@ -121,8 +121,8 @@ impl MetadataReplica {
             is_snapshot_forced: false,
             forced_snapshot: None,
         };
-        replica.buffer_unapplied(&found.log);
-        if let Some(id) = found.snapshot.as_ref().and_then(|(_, bytes)| snapshot::origin(bytes)) {
+        replica.buffer_unapplied(&on_disk.log);
+        if let Some(id) = on_disk.snapshot.as_ref().and_then(|(_, bytes)| snapshot::origin(bytes)) {
             replica.origin = LogOrigin::new(Some(id));
         }
         Ok(replica)

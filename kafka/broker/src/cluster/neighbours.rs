@@ -32,7 +32,7 @@ struct Neighbour {
     reached_ms: u64,
     failures: u32,
     is_unreachable: bool,
-    cannot_reach_us: bool,
+    cannot_reach_this_broker: bool,
 }
 
 impl Neighbours {
@@ -69,7 +69,9 @@ impl Neighbours {
         let Some(it) = self.0.iter_mut().find(|it| it.peer == peer) else { return };
         it.due_ms = now_ms + INTERVAL_MS;
         match response {
-            Some(cannot_reach_us) => (it.cannot_reach_us, it.failures, it.reached_ms) = (cannot_reach_us, 0, now_ms),
+            Some(cannot_reach_this_broker) => {
+                (it.cannot_reach_this_broker, it.failures, it.reached_ms) = (cannot_reach_this_broker, 0, now_ms)
+            }
             None => it.failures = it.failures.saturating_add(1),
         }
         it.is_unreachable = it.failures >= FAILURES_MIN && now_ms >= it.reached_ms.saturating_add(timeout_ms);
@@ -80,7 +82,7 @@ impl Neighbours {
     }
 
     pub(crate) fn has_unreachable_peers(&self) -> bool {
-        !self.0.is_empty() && self.0.iter().all(|it| it.is_unreachable || it.cannot_reach_us)
+        !self.0.is_empty() && self.0.iter().all(|it| it.is_unreachable || it.cannot_reach_this_broker)
     }
 }
 
@@ -101,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_is_cut_off_when_both_links_stay_broken() {
+    fn a_broker_is_isolated_when_both_neighbours_stay_unreachable() {
         assert!(has_unreachable_peers(3, 5, |_| None));
         assert!(has_unreachable_peers(5, 1, |id| Some([2, 5].contains(&id))));
         assert!(!has_unreachable_peers(3, 4, |_| None));

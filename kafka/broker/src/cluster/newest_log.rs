@@ -28,7 +28,7 @@ const SEARCH_MS_MIN: u64 = 3_000;
 const SILENCE_MS: u64 = 5_000;
 /// A node that has uploaded nothing this many milliseconds after it was first asked to is skipped: it runs Kafka or a
 /// release before 0.4.
-const UNABLE_MS: u64 = 15_000;
+const UPLOAD_START_TIMEOUT_MS: u64 = 15_000;
 /// The fields of a FetchSnapshot request without topics, before its count of tagged fields.
 const FIXED_BYTES: usize = 9;
 
@@ -38,15 +38,15 @@ const FIXED_BYTES: usize = 9;
 pub(crate) struct Search {
     pub(crate) recovery: Recovery,
     awaited: BTreeSet<i32>,
-    heard: BTreeMap<i32, Heard>,
+    log_ends: BTreeMap<i32, NodeLogEnd>,
     /// The nodes whose metadata cannot be obtained.
-    passed_over: BTreeSet<i32>,
+    skipped_nodes: BTreeSet<i32>,
     incoming: Option<Incoming>,
     earliest_end_ms: u64,
 }
 
 #[derive(Debug)]
-struct Heard {
+struct NodeLogEnd {
     end: OffsetAndEpoch,
     last_ms: u64,
     /// When the node was first asked for its metadata without uploading any since.
@@ -81,26 +81,26 @@ pub(crate) enum Received {
 
 impl Search {
     pub(crate) fn new(recovery: Recovery, awaited: BTreeSet<i32>, now_ms: u64) -> Search {
-        let (heard, passed_over) = (BTreeMap::new(), BTreeSet::new());
-        Search { recovery, awaited, heard, passed_over, incoming: None, earliest_end_ms: now_ms + SEARCH_MS_MIN }
+        let (log_ends, skipped_nodes) = (BTreeMap::new(), BTreeSet::new());
+        Search { recovery, awaited, log_ends, skipped_nodes, incoming: None, earliest_end_ms: now_ms + SEARCH_MS_MIN }
     }
 
     /// Returns whether the node is to send its metadata.
     pub(crate) fn handle_fetch(&mut self, node: i32, end: OffsetAndEpoch, now_ms: u64) -> bool {
         self.incoming.take_if(|it| now_ms > it.last_ms + SILENCE_MS);
-        let asked_ms = self.heard.get(&node).filter(|it| now_ms <= it.last_ms + SILENCE_MS).map(|it| it.asked_ms);
-        self.heard.insert(node, Heard { end, last_ms: now_ms, asked_ms: now_ms });
+        let asked_ms = self.log_ends.get(&node).filter(|it| now_ms <= it.last_ms + SILENCE_MS).map(|it| it.asked_ms);
+        self.log_ends.insert(node, NodeLogEnd { end, last_ms: now_ms, asked_ms: now_ms });
         if self.incoming.is_some() || !self.is_wanted(node, end) {
             return false;
         }
 
         let asked_ms = asked_ms.unwrap_or(now_ms);
-        if now_ms > asked_ms + UNABLE_MS {
+        if now_ms > asked_ms + UPLOAD_START_TIMEOUT_MS {
             tracing::warn!("node {node} has newer metadata and does not send it, which needs release 0.4 or later");
             self.skip_node(node);
             return false;
         }
-        self.heard.insert(node, Heard { end, last_ms: now_ms, asked_ms });
+        self.log_ends.insert(node, NodeLogEnd { end, last_ms: now_ms, asked_ms });
         true
     }
 
@@ -116,7 +116,7 @@ impl Search {
         let Some(mut incoming) = self.incoming.take_if(continues) else { return Received::Unwanted };
 
         incoming.bytes.extend(bytes);
-        self.heard.values_mut().for_each(|it| it.asked_ms = now_ms);
+        self.log_ends.values_mut().for_each(|it| it.asked_ms = now_ms);
         if incoming.bytes.len() as u64 >= size_bytes {
             return Received::Complete(incoming.bytes);
         }
@@ -130,21 +130,21 @@ impl Search {
     }
 
     pub(crate) fn skip_node(&mut self, node: i32) {
-        self.passed_over.insert(node);
+        self.skipped_nodes.insert(node);
     }
 
     /// The nodes that have not sent a Fetch yet, or that have newer metadata and have yet to upload it.
     pub(crate) fn missing(&self) -> Vec<i32> {
-        let unheard = self.awaited.iter().filter(|id| !self.heard.contains_key(*id));
-        unheard.chain(self.newer().map(|(id, _)| id)).copied().collect()
+        let not_reported = self.awaited.iter().filter(|id| !self.log_ends.contains_key(*id));
+        not_reported.chain(self.newer().map(|(id, _)| id)).copied().collect()
     }
 
     pub(crate) fn is_over(&self, timer: &mut Timer) -> bool {
         timer.is_due(self.earliest_end_ms) && self.missing().is_empty()
     }
 
-    fn newer(&self) -> impl Iterator<Item = (&i32, &Heard)> {
-        self.heard.iter().filter(|(id, it)| self.recovery.lacks(it.end) && !self.passed_over.contains(*id))
+    fn newer(&self) -> impl Iterator<Item = (&i32, &NodeLogEnd)> {
+        self.log_ends.iter().filter(|(id, it)| self.recovery.lacks(it.end) && !self.skipped_nodes.contains(*id))
     }
 
     fn is_wanted(&self, node: i32, end: OffsetAndEpoch) -> bool {
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_stopped_is_waited_for_and_one_that_never_sends_is_not() {
+    fn the_search_waits_for_a_stopped_node_but_skips_one_that_never_uploads() {
         let mut search = Search::new(recovery(10), BTreeSet::new(), 0);
         assert!(search.handle_fetch(4, end(20), 0));
         assert!(search.handle_fetch(4, end(20), 60_000));

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_does_not_register_leaves_a_first_or_an_unknown_generation_as_it_is() {
+    fn an_unregistered_broker_does_not_change_a_first_or_unknown_generation() {
         for (contents, expected) in [(first_contents(), Some(FIRST)), (Vec::new(), None)] {
             let mut files = ProbeFiles::new(&[contents]);
             files.begin(DIR, None);

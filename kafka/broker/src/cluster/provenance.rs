@@ -125,8 +125,8 @@ mod tests {
     use protocol::messages::FetchRequest;
 
     #[test]
-    fn a_provenance_round_trips_and_leaves_each_request_as_it_was() {
-        let provenance = SenderInfo {
+    fn sender_info_round_trips_and_does_not_change_the_decoded_request() {
+        let sender_info = SenderInfo {
             origin: Some(7),
             committed: OffsetAndEpoch { epoch: 3, offset: 90 },
             incarnation_ids: vec![Uuid([5; 16]); INCARNATION_IDS_MAX],
@@ -146,11 +146,11 @@ mod tests {
             let key = request.key();
             let version = raft::VERSIONS.iter().find(|row| row.key == key).unwrap().max;
             let (mut tagged, mut plain) = (Writer::new(), Writer::new());
-            provenance.encode(request.clone(), &mut tagged, version).unwrap();
+            sender_info.encode(request.clone(), &mut tagged, version).unwrap();
             request.clone().encode(&mut plain, version).unwrap();
 
             let decode = |writer: &Writer| SenderInfo::decode(&request, &mut Reader::new(writer.as_bytes()), version);
-            assert_eq!((decode(&tagged), decode(&plain)), (Ok(Some(provenance.clone())), Ok(None)), "{key:?}");
+            assert_eq!((decode(&tagged), decode(&plain)), (Ok(Some(sender_info.clone())), Ok(None)), "{key:?}");
             assert_eq!(Request::decode(&mut Reader::new(tagged.as_bytes()), key, version), Ok(request));
         }
     }

@@ -30,7 +30,7 @@ use crate::io::{ConnId, Origin};
 use auth::Authentication;
 use follower_wait::FollowerWait;
 use header_cache::HeaderCache;
-use heartbeat_hold::OpenHeartbeat;
+use heartbeat_hold::PendingHeartbeat;
 use protocol::ApiKey;
 use rustc_hash::FxHashMap;
 use std::collections::hash_map::Entry;
@@ -50,7 +50,7 @@ pub(crate) struct Conn {
     /// Identifies the connection to share sessions, also after it has moved to another shard. Set when it first uses one.
     pub(crate) share_identity: Option<Origin>,
     /// The group heartbeat whose response may be delayed.
-    pub(crate) open_heartbeat: Option<OpenHeartbeat>,
+    pub(crate) pending_heartbeat: Option<PendingHeartbeat>,
     pub(crate) follower_wait: FollowerWait,
     /// The peer has fetched as a follower or an observer.
     pub(crate) is_follower: bool,
@@ -83,7 +83,7 @@ impl Conn {
             traffic,
             session: None,
             share_identity: None,
-            open_heartbeat: None,
+            pending_heartbeat: None,
             follower_wait,
             is_follower: false,
             auth: None,

@@ -61,16 +61,18 @@ impl RejectedRegistrations {
 
         // Only rejections since the registered process count. If the registered process has used the same log
         // directories after a rejection, those directories belong to the broker.
-        let holder = image.broker(id).map(|it| it.incarnation_id).filter(|it| *it != new.incarnation_id);
+        let registered_incarnation =
+            image.broker(id).map(|it| it.incarnation_id).filter(|it| *it != new.incarnation_id);
         let is_known = |duplicate: &Duplicate| {
-            let mut since_registration = incarnation_ids.iter().take_while(|it| Some(**it) != holder);
+            let mut since_registration = incarnation_ids.iter().take_while(|it| Some(**it) != registered_incarnation);
             duplicate.broker_id == id && since_registration.any(|it| *it == duplicate.incarnation_id)
         };
         // A known duplicate is admitted after all if it has a log directory that leaderless partitions wait for. That
         // happens if a node with empty disks took the node id first.
         let session = sessions.of(id);
         let is_awaited = || plan.is_awaited(new, history);
-        let is_free = holder.is_none() || (session.is_none() && (!duplicates.iter().any(is_known) || is_awaited()));
+        let is_free = registered_incarnation.is_none()
+            || (session.is_none() && (!duplicates.iter().any(is_known) || is_awaited()));
         let is_this_node =
             id == image.settings().node_id && new.incarnation_id != incarnation_id(image.settings().incarnation);
         if is_free && !is_this_node {
@@ -82,10 +84,10 @@ impl RejectedRegistrations {
         // The registration is rejected. It is a proven duplicate if the registered process has read the record of the
         // first rejection.
         let earlier = self.0.get(&new.incarnation_id).copied();
-        let is_holder_alive =
+        let is_registered_process_alive =
             image.is_active(id) && earlier.zip(session).is_some_and(|(it, session)| session.offset >= it.offset);
         let mut has_warned = false;
-        if is_this_node || is_holder_alive || duplicates.iter().any(is_known) {
+        if is_this_node || is_registered_process_alive || duplicates.iter().any(is_known) {
             let duplicate =
                 Duplicate { broker_id: id, incarnation_id: new.incarnation_id, address: Some(address(new)) };
             if duplicates.contains(&duplicate) {
@@ -155,8 +157,8 @@ impl RejectedRegistrations {
 /// Whether one of the incarnations that have used a log directory, given newest first, was rejected as a duplicate, and
 /// no later one has registered as the broker.
 pub(crate) fn is_rejected(image: &MetadataImage, node_id: i32, incarnation_ids: &[Uuid]) -> bool {
-    let holder = image.broker(node_id).map(|it| it.incarnation_id);
-    let since_registration = || incarnation_ids.iter().take_while(|it| Some(**it) != holder);
+    let registered_incarnation = image.broker(node_id).map(|it| it.incarnation_id);
+    let since_registration = || incarnation_ids.iter().take_while(|it| Some(**it) != registered_incarnation);
     let is_known = |it: &Duplicate| it.broker_id == node_id && since_registration().any(|id| *id == it.incarnation_id);
     image.duplicates().iter().any(is_known)
 }

@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_leader_a_replica_is_dispensable_while_another_is_waited_for() {
+    fn a_replica_of_a_leaderless_partition_is_dispensable_only_if_another_is_the_candidate() {
         let none = PartitionImage { leader: -1, replicas: vec![1, 2, 3], ..Default::default() };
         let waiting =
             PartitionImage { eligible_leader_replicas: Some(vec![1]), last_known_elr: Some(vec![2]), ..none.clone() };

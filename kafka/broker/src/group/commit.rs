@@ -87,7 +87,7 @@ pub(crate) struct CommitReplyTopic {
 
 /// A committed offset whose record is being appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Written {
+pub(crate) struct OffsetWrite {
     /// Its partition.
     pub(crate) at: TopicPartition,
     /// The offset and its metadata.
@@ -142,7 +142,7 @@ impl GroupCoordinator {
 
     /// Each record repeats the group id, so a commit that is far too large for a batch must fail before its records are
     /// encoded.
-    fn check_size(&self, request: &CommitRequest, written: &[Written]) -> Result<(), ErrorCode> {
+    fn check_size(&self, request: &CommitRequest, written: &[OffsetWrite]) -> Result<(), ErrorCode> {
         let key_bytes: usize = written.iter().map(|it| request.group.as_str().len() + it.at.topic.len()).sum();
         if key_bytes > self.cx.settings.batch_bytes_max { Err(ErrorCode::InvalidCommitOffsetSize) } else { Ok(()) }
     }
@@ -154,7 +154,7 @@ impl GroupCoordinator {
         &mut self,
         request: &CommitRequest,
         reply: &mut CommitReply,
-        written: &mut Vec<Written>,
+        written: &mut Vec<OffsetWrite>,
     ) -> Result<Charge, ErrorCode> {
         const REFUSAL: ErrorCode = ErrorCode::InvalidCommitOffsetSize;
         let producer_id = request.transaction.as_ref().map(|transaction| transaction.producer_id);
@@ -178,7 +178,7 @@ impl GroupCoordinator {
         memory.warn(self.cx.now.mono_ms, MemoryLimit::Offsets, "a commit of new offsets was refused");
 
         let group = group.filter(|_| producer_id.is_none()).ok_or(REFUSAL)?;
-        let grows = |it: &Written| group.offsets.growth(std::iter::once((&it.at, &it.committed)), None) > 0;
+        let grows = |it: &OffsetWrite| group.offsets.growth(std::iter::once((&it.at, &it.committed)), None) > 0;
         let outcomes = reply.topics.iter_mut().flat_map(|topic| &mut topic.partitions).map(|(_, error)| error);
         for (error, offset) in outcomes.filter(|error| **error == ErrorCode::None).zip(written.iter()) {
             if grows(offset) {
@@ -190,7 +190,7 @@ impl GroupCoordinator {
     }
 
     /// Validates each partition. Returns the response for a successful append, and the offsets to write.
-    fn split(&self, request: &CommitRequest) -> (CommitReply, Vec<Written>) {
+    fn split(&self, request: &CommitRequest) -> (CommitReply, Vec<OffsetWrite>) {
         let mut written = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
@@ -217,9 +217,9 @@ impl GroupCoordinator {
         }
     }
 
-    fn written(&self, request: &CommitRequest, topic: &CommitTopic, partition: &CommitPartition) -> Written {
+    fn written(&self, request: &CommitRequest, topic: &CommitTopic, partition: &CommitPartition) -> OffsetWrite {
         let now_ms = self.cx.now.wall_ms;
-        Written {
+        OffsetWrite {
             at: TopicPartition { topic: topic.name.clone(), partition: partition.index },
             committed: Committed {
                 offset: partition.offset,
@@ -255,7 +255,7 @@ impl Group {
         ticket: RequestTicket,
         request: &CommitRequest,
         reply: CommitReply,
-        written: Vec<Written>,
+        written: Vec<OffsetWrite>,
         reserved: Charge,
     ) {
         // In a classic group, a commit also counts as a heartbeat.
@@ -277,11 +277,11 @@ impl Group {
     /// Applies the result of a commit's append. `producer_id` is set if the commit is transactional.
     pub(crate) fn on_committed(
         &mut self,
-        written: Vec<Written>,
+        written: Vec<OffsetWrite>,
         producer_id: Option<i64>,
         result: Result<(), ErrorCode>,
     ) {
-        for Written { at, committed } in written {
+        for OffsetWrite { at, committed } in written {
             self.offsets.settle(at, producer_id, result.ok().map(|()| committed));
         }
     }

@@ -216,13 +216,13 @@ impl GroupCoordinator {
                 // tombstones of their own.
                 let pending_offsets =
                     written.iter().filter(|_| producer_id.is_some() && result.is_ok()).map(|it| &it.at);
-                let orphans: Vec<_> =
+                let deleted_topic_offsets: Vec<_> =
                     pending_offsets.filter(|at| self.cx.image.topic(&at.topic).is_none()).cloned().collect();
                 if let Some(group) = self.find_incarnation(&id, incarnation) {
                     group.on_committed(written, producer_id, result);
                 }
-                if let Some(group) = self.groups.get(&id).filter(|_| !orphans.is_empty()) {
-                    group.write_offset_tombstones(&mut self.cx, orphans);
+                if let Some(group) = self.groups.get(&id).filter(|_| !deleted_topic_offsets.is_empty()) {
+                    group.write_offset_tombstones(&mut self.cx, deleted_topic_offsets);
                 }
                 self.cx.reply(ticket, Reply::Commit(commit::committed(reply, result)));
             }

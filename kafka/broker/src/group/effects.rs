@@ -3,7 +3,7 @@
 
 use super::classic::join::{JoinReply, StaticReplacement};
 use super::classic::sync::SyncReply;
-use super::commit::{CommitReply, Written};
+use super::commit::{CommitReply, OffsetWrite};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
@@ -100,7 +100,7 @@ pub(crate) enum Continuation {
         /// The waiting OffsetCommit.
         ticket: RequestTicket,
         /// The offsets in the batch.
-        written: Vec<Written>,
+        written: Vec<OffsetWrite>,
         /// The response if the append succeeds.
         reply: CommitReply,
         /// The producer of a transactional commit.

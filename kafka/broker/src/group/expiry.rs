@@ -60,7 +60,7 @@ impl Group {
         let counts_from = |committed: &Committed| match &self.kind {
             // A modern group keeps the offsets of subscribed topics. The others expire by their commit time.
             GroupKind::OffsetsOnly | GroupKind::Modern(_) => Some(committed.committed_ms),
-            GroupKind::Classic(classic) => classic.age_counts_from(committed),
+            GroupKind::Classic(classic) => classic.retention_start_ms(committed),
         };
         let is_expired = |committed: &Committed| match (committed.expires_ms, counts_from(committed)) {
             (_, None) => false,
@@ -73,7 +73,7 @@ impl Group {
 
 impl ClassicGroup {
     /// The time from which an offset's retention counts, or `None` if it cannot expire in this state.
-    fn age_counts_from(&self, committed: &Committed) -> Option<i64> {
+    fn retention_start_ms(&self, committed: &Committed) -> Option<i64> {
         match &self.state {
             _ if self.protocol_type.is_none() => Some(committed.committed_ms),
             State::Empty => Some(self.state_since_wall_ms.unwrap_or(committed.committed_ms)),

@@ -163,7 +163,7 @@ impl GroupCoordinator {
             .filter(|_| request.heartbeat_hold.covers_consumer_protocol())?;
         let session_ms = self.cx.group_config_u64(&request.group, "consumer.session.timeout.ms");
         let state = self.groups.get(&request.group)?.consumer()?;
-        state.members.get(&request.member).filter(|member| member.state != MemberState::Unrevoked)?;
+        state.members.get(&request.member).filter(|member| member.state != MemberState::UnrevokedPartitions)?;
         let hold = self.holds.member_mut(&request.group, &request.member);
         let interval_ms = state.interval_ms(&self.cx, &request.group, &request.member);
         let ms = hold_ms_for_interval(interval_ms).min(limit_ms).min(session_ms / 3);

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn one_warning_a_minute() {
+    fn the_memory_warning_is_logged_once_per_minute() {
         let memory = MemberMemory::new(0);
         assert_eq!([5, 6, 60_004, 60_005].map(|now| memory.pool.should_warn(now)), [true, false, false, true]);
     }

@@ -130,14 +130,16 @@ impl Offsets {
                 bytes += OFFSET_TOPIC_BYTES;
             }
 
-            let is_in_takeover_grace =
+            let has_other_pending_producer =
                 |slot: &Slot| producer_id.is_some_and(|id| slot.pending_transactional.iter().any(|(of, _)| *of != id));
-            bytes += match slots.and_then(|slots| slots.get(&at.partition)).filter(|slot| !is_in_takeover_grace(slot)) {
-                Some(slot) => {
-                    committed.extra_bytes().saturating_sub(slot.durable.as_ref().map_or(0, Committed::extra_bytes))
-                }
-                None => self.offset_bytes + committed.extra_bytes(),
-            };
+            bytes +=
+                match slots.and_then(|slots| slots.get(&at.partition)).filter(|slot| !has_other_pending_producer(slot))
+                {
+                    Some(slot) => {
+                        committed.extra_bytes().saturating_sub(slot.durable.as_ref().map_or(0, Committed::extra_bytes))
+                    }
+                    None => self.offset_bytes + committed.extra_bytes(),
+                };
         }
         bytes
     }

@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn tombstones_have_a_key_alone() {
+    fn tombstones_have_a_key_and_no_value() {
         assert_eq!(offset_tombstone(&"g".into(), &place()), GroupRecord { key: OFFSET_KEY.to_vec(), value: None });
         assert_eq!(group_tombstone(&"g".into()), GroupRecord { key: GROUP_KEY.to_vec(), value: None });
     }

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_of_transactions_count_from_their_commit_on() {
+    fn transactional_offsets_take_effect_with_their_commit_marker() {
         use ControlRecord::{Abort, Commit};
         use Step::{InTransaction, Marker, Plain};
         let table: [(&[Step], Option<i64>); 8] = [

@@ -29,7 +29,7 @@ impl Membership {
             self.clock.handle_verdict(clocks.compare(cx.image, now_ms), now_ms, now_ms);
         }
         let is_broker = cx.image.cluster_id().is_some() && cx.settings.cluster().is_broker;
-        self.clock.note_wait(|| is_broker && cx.image.has_local_peers(), now_ms);
+        self.clock.record_wait_for_peer(|| is_broker && cx.image.has_local_peers(), now_ms);
         self.clock.check_health(self.system)
     }
 

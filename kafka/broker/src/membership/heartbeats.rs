@@ -54,9 +54,9 @@ impl Membership {
 
         // If there has been no active controller for a while, warn with every hint that applies.
         if has_caught_up {
-            self.warn_ms = timer.now_ms + CONTROLLER_WAIT_MS;
-        } else if timer.is_due(self.warn_ms) {
-            self.warn_ms = timer.after(WARN_INTERVAL_MS);
+            self.next_no_controller_warning_ms = timer.now_ms + CONTROLLER_WAIT_MS;
+        } else if timer.is_due(self.next_no_controller_warning_ms) {
+            self.next_no_controller_warning_ms = timer.after(WARN_INTERVAL_MS);
             let meanwhile = if is_ready {
                 "Partitions keep their leaders, and metadata cannot be changed"
             } else {
@@ -133,9 +133,9 @@ impl Membership {
         // The controller registration is retried until it appears in the metadata.
         if is_ready
             && !self.sender_checks.is_rejected_as_duplicate
-            && self.register_ms.is_some_and(|ms| timer.is_due(ms))
+            && self.next_controller_registration_ms.is_some_and(|ms| timer.is_due(ms))
         {
-            self.register_ms = lifecycle.controller_registration(image, cluster).map(|call| {
+            self.next_controller_registration_ms = lifecycle.controller_registration(image, cluster).map(|call| {
                 cx.links.call(
                     to,
                     Channel::BrokerToController,
@@ -154,7 +154,7 @@ impl Membership {
     pub(crate) fn report_backup_password(&mut self, is_wrong: bool) -> bool {
         let has_changed = std::mem::replace(&mut self.lifecycle.has_wrong_backup_password, is_wrong) != is_wrong;
         if has_changed {
-            self.register_ms = Some(0);
+            self.next_controller_registration_ms = Some(0);
         }
         has_changed
     }
@@ -220,7 +220,9 @@ impl Membership {
                  See \"Enable log comparison\" in the manual's migration page"
             );
         }
-        if lists_only_itself(&image, cluster) && (is_first || !lists_only_itself(cx.image, cluster)) {
+        if configures_no_other_controller(&image, cluster)
+            && (is_first || !configures_no_other_controller(cx.image, cluster))
+        {
             tracing::warn!(
                 "this node's configuration names no other controller, so after losing its disk it would create a second cluster. \
                  List all controllers in controller.quorum.bootstrap.servers, or with --join, before its next start"
@@ -276,7 +278,7 @@ fn warn_of_overridden_settings(image: &MetadataImage) {
 
 /// Whether this node is one of several voters, although its configuration names no other controller. After losing its
 /// disk, such a node would format a new one and create a second cluster.
-fn lists_only_itself(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
+fn configures_no_other_controller(image: &MetadataImage, cluster: &ClusterSettings) -> bool {
     let mut named = cluster.voters.values().chain(&cluster.bootstrap_servers);
     image.quorum().voters().len() > 1
         && cluster.controller.as_ref().is_some_and(|own| named.all(|at| *at == own.advertised))

@@ -111,9 +111,9 @@ pub(crate) struct Membership {
     /// The controller to which heartbeats are sent.
     controller: Option<Address>,
     /// When the next controller registration is due, or `None` once it is in the metadata.
-    register_ms: Option<u64>,
+    next_controller_registration_ms: Option<u64>,
     /// When the next warning that there is no active controller is due.
-    warn_ms: u64,
+    next_no_controller_warning_ms: u64,
     is_leaving_quorum: bool,
     /// The state of a forced recovery (`ringlog cluster recover`), if this node is the surviving controller.
     recovering: recovery::Recovering,
@@ -158,8 +158,8 @@ impl Membership {
             next_preferred_election_ms: 0,
             applied: vec![0; usize::from(shards)],
             controller: None,
-            register_ms: Some(0),
-            warn_ms: now.mono_ms + CONTROLLER_WAIT_MS,
+            next_controller_registration_ms: Some(0),
+            next_no_controller_warning_ms: now.mono_ms + CONTROLLER_WAIT_MS,
             is_leaving_quorum: false,
             recovering: recovery::Recovering::default(),
             recovery_upload: recovery_upload::RecoveryUpload::default(),

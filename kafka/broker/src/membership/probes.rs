@@ -45,7 +45,7 @@ impl Membership {
         }
 
         if !self.replica.image().has_peers() {
-            self.watchdog.note_presence(dir, result);
+            self.watchdog.record_dir_presence(dir, result);
         }
 
         // If no other broker could take over, a directory that cannot be written stays online for reads.

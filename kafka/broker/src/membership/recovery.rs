@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 const WARN_INTERVAL_MS: u64 = 60_000;
 /// A forced recovery raises the epoch by 1,000. So two log ends that are at least this many epochs apart are from
 /// before and after an earlier recovery.
-const EPOCHS_APART: i32 = 500;
+const RECOVERY_EPOCH_GAP_MIN: i32 = 500;
 
 /// What a controller knows about a forced recovery, beyond the committed metadata.
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ impl Membership {
     pub(super) fn observe_committed_end_in_recovery(&mut self, end: OffsetAndEpoch) {
         let Some((Search { recovery, .. }, _)) = &mut self.recovering.search else { return };
         if end <= recovery.included
-            && recovery.included.epoch.saturating_sub(end.epoch) < EPOCHS_APART
+            && recovery.included.epoch.saturating_sub(end.epoch) < RECOVERY_EPOCH_GAP_MIN
             && self.replica.quorum.diverges_from(end)
         {
             recovery.included = OffsetAndEpoch { offset: end.offset - 1, ..end };
@@ -149,7 +149,7 @@ impl Membership {
     pub(crate) fn drive_recovery(&mut self, now: Now, timer: &mut Timer) {
         let Recovering { search: Some((search, _)), warned, .. } = &mut self.recovering else { return };
         // Postpone the usual warning that there is no controller, which would name the wrong cause.
-        self.warn_ms = timer.now_ms + CONTROLLER_WAIT_MS;
+        self.next_no_controller_warning_ms = timer.now_ms + CONTROLLER_WAIT_MS;
 
         if search.is_over(timer) {
             self.recovering.search = None;

@@ -73,9 +73,9 @@ pub(super) struct SenderChecks {
     /// When a controller last rejected this node with [`COMMITTED_METADATA_CONFLICT`].
     rejected_ms: Option<u64>,
     /// When this node may next log that it has rejected another node.
-    next_rejection_warning_ms: u64,
+    next_sender_rejected_warning_ms: u64,
     /// When this node may next log that a controller has rejected it.
-    next_rejected_warning_ms: u64,
+    next_own_rejection_warning_ms: u64,
 }
 
 impl SenderChecks {
@@ -114,7 +114,7 @@ impl Membership {
         let sender = request.body(|reader, version| SenderInfo::decode(body, reader, version));
         let (Ok(Some(sender)), Some(id)) = (sender, sender_id(body)) else { return SenderVerdict::Accepted };
         let (image, peer) = (self.replica.image(), request.client.peer.ip());
-        if self.is_second_cluster(now, body, &sender) {
+        if self.has_created_second_cluster(now, body, &sender) {
             return SenderVerdict::Fatal(format!(
                 "node {id} at {peer} has this node as a voter of its cluster, so this node has created a second cluster. Is its disk \
                  mounted? To rebuild it, start it with an empty log directory and without formatting, and name another controller \
@@ -129,7 +129,7 @@ impl Membership {
 
         let is_rejected = duplicates::is_rejected(image, id, &sender.incarnation_ids);
         if self.conflicts_with_sender(body, &sender) {
-            if is_due(&mut self.sender_checks.next_rejection_warning_ms, now) {
+            if is_due(&mut self.sender_checks.next_sender_rejected_warning_ms, now) {
                 tracing::error!(
                     "node {id} at {peer} has committed metadata that this node lacks, so they cannot work together: a majority \
                      of the voters was formatted again, or restored from a backup. See \"Controllers without the committed \
@@ -147,7 +147,7 @@ impl Membership {
             self.sender_checks.most_advanced_node = Some(id);
         }
 
-        let is_newcomer = sender
+        let may_be_duplicate = sender
             .incarnation_ids
             .first()
             .is_some_and(|it| self.sender_checks.fetchers_by_node_id.is_newcomer(id, *it));
@@ -159,7 +159,7 @@ impl Membership {
                 }
                 SenderVerdict::Accepted
             }
-            raft::Request::UpdateRaftVoter(_) if is_newcomer && self.replica.quorum.kraft_version() > 0 => {
+            raft::Request::UpdateRaftVoter(_) if may_be_duplicate && self.replica.quorum.kraft_version() > 0 => {
                 SenderVerdict::Rejected(ErrorCode::RequestTimedOut)
             }
             raft::Request::BeginQuorumEpoch(_) | raft::Request::EndQuorumEpoch(_) => SenderVerdict::Accepted,
@@ -171,7 +171,7 @@ impl Membership {
     /// Whether this node has bootstrapped a new cluster by mistake. If a cluster's first node restarts with an empty
     /// disk, nothing on that disk shows that it once had peers. Only the requests that those peers keep sending reveal
     /// it.
-    fn is_second_cluster(&self, now: Now, body: &raft::Request<'_>, sender: &SenderInfo) -> bool {
+    fn has_created_second_cluster(&self, now: Now, body: &raft::Request<'_>, sender: &SenderInfo) -> bool {
         let image = self.replica.image();
         let local_id = image.settings().node_id;
         let receiver = match body {
@@ -209,8 +209,8 @@ impl Membership {
     pub(super) fn on_committed_metadata_conflict(&mut self, now: Now) {
         self.sender_checks.rejected_ms = Some(now.mono_ms);
         // Postpone the warning that there is no controller, which would be misleading.
-        self.warn_ms = now.mono_ms + CONTROLLER_WAIT_MS;
-        if is_due(&mut self.sender_checks.next_rejected_warning_ms, now) {
+        self.next_no_controller_warning_ms = now.mono_ms + CONTROLLER_WAIT_MS;
+        if is_due(&mut self.sender_checks.next_own_rejection_warning_ms, now) {
             tracing::error!(
                 "a controller lacks metadata that this node knows to be committed: a majority of the voters was formatted again, or \
                  restored from a backup. This node keeps its metadata and records, and waits. To keep them, stop all nodes, \
@@ -299,7 +299,7 @@ impl Membership {
         // process, which must then register again.
         let registered = image.members().controllers.get(&id).map(|it| it.incarnation_id);
         if !is_rejected && refused.iter().any(|it| Some(it.incarnation_id) == registered) {
-            self.register_ms.get_or_insert(0);
+            self.next_controller_registration_ms.get_or_insert(0);
         }
         self.sender_checks.is_rejected_as_duplicate = is_rejected;
         self.replica.quorum.abstain(now.into(), is_rejected);

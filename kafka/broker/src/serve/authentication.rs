@@ -55,7 +55,7 @@ impl Connections {
 
         // SASL takes precedence over a client certificate.
         let name = match &settings.cluster {
-            Some(_) if client.is_at_controller => settings.controller_listener_at(client.local),
+            Some(_) if client.is_on_controller_listener => settings.controller_listener_at(client.local),
             _ => settings.listener_at(client.local),
         };
 
@@ -89,8 +89,8 @@ impl Connections {
             (Some(_), _) => {}
         }
 
-        let is_inter_broker = client.is_at_controller || settings.inter_broker_listener() == Some(name);
-        let quorum_epoch = quorum_epoch.filter(|_| client.is_at_controller);
+        let is_inter_broker = client.is_on_controller_listener || settings.inter_broker_listener() == Some(name);
+        let quorum_epoch = quorum_epoch.filter(|_| client.is_on_controller_listener);
         self.add(conn, Conn { auth, quorum_epoch, ..Conn::new(client) });
         match refusal {
             Some(reason) => self.reject(cx, conn, 0, reason, None),
@@ -115,8 +115,12 @@ impl Connections {
         };
 
         let (offer, is_first) = (&auth.listener.offers[auth.offer_index], auth.deadline_ms.is_some());
-        let mut users =
-            KnownUsers { image: cx.image, state: cx.scram, is_at_controller: client.is_at_controller, now: cx.now };
+        let mut users = KnownUsers {
+            image: cx.image,
+            state: cx.scram,
+            is_on_controller_listener: client.is_on_controller_listener,
+            now: cx.now,
+        };
         let step = match exchange.step(offer, message, cx.now.wall_ms, &mut users) {
             Step::Proven(_, Proven { name, .. }) if !is_first && client.principal() != format!("User:{name}") => {
                 let (old, new) = (client.principal().replacen(':', ".", 1), printable(&name));

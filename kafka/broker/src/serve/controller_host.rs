@@ -195,8 +195,8 @@ impl<S: Storage> Broker<S> {
         request: &Request<S::Chunk>,
         planner: Planner<S::Chunk>,
     ) -> Result<(), Disconnect> {
-        let is_at_broker = !request.client.is_at_controller;
-        if is_at_broker && self.pass_to_controller_shard(request) {
+        let is_on_broker_listener = !request.client.is_on_controller_listener;
+        if is_on_broker_listener && self.pass_to_controller_shard(request) {
             return Ok(());
         }
 
@@ -207,7 +207,7 @@ impl<S: Storage> Broker<S> {
             return self.respond_without_controller(request, planner, Some(&rejection));
         }
 
-        if is_at_broker
+        if is_on_broker_listener
             && let Some((values, changed_keys)) =
                 keystores::to_validate(request, self.access(request), &self.settings, &self.image)
         {
@@ -228,7 +228,7 @@ impl<S: Storage> Broker<S> {
         if k44_incremental_alter_configs::alters_only_loggers(request) {
             return self.respond_without_controller(request, planner, None);
         }
-        if !request.client.is_at_controller {
+        if !request.client.is_on_controller_listener {
             self.forward_to_active_controller(request);
             return Ok(());
         }

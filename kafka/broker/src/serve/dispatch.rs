@@ -16,7 +16,7 @@ impl<S: Storage> Broker<S> {
         let Some(connection) = self.connections.by_id.get_mut(&conn) else { return };
 
         // Responses are sent in order, so a delayed heartbeat would hold up this request.
-        if connection.open_heartbeat.is_some() {
+        if connection.pending_heartbeat.is_some() {
             self.end_heartbeat_hold(conn, HoldEndReason::NextRequest);
             return self.receive_frame(conn, seq, frame);
         }
@@ -82,13 +82,14 @@ impl<S: Storage> Broker<S> {
         let version = request.header.version;
 
         // The version table covers only the clients' APIs. On a controller listener, the decoders check the version.
-        let is_supported = request.client.is_at_controller || self.settings.legacy_clients.serves(key, version);
+        let is_supported =
+            request.client.is_on_controller_listener || self.settings.legacy_clients.serves(key, version);
         let api = api::lookup(self, &request.client, key);
 
         // Some APIs need a permission on the cluster. The active controller authorizes the requests that it serves.
         let is_served_here = match api {
             Api::Local(_) | Api::Group(_) | Api::AnyVersion(_) => is_supported,
-            Api::Quorum => request.client.is_at_controller,
+            Api::Quorum => request.client.is_on_controller_listener,
             Api::Controller(_) | Api::TelemetryDisabled | Api::NotServed => false,
         };
 

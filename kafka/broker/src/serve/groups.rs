@@ -1,7 +1,7 @@
 //! Routes requests about one group to the shard that owns the group, and performs the group coordinator's outputs.
 
 use crate::Broker;
-use crate::connections::heartbeat_hold::{HeartbeatHold, HoldEndReason, OpenHeartbeat};
+use crate::connections::heartbeat_hold::{HeartbeatHold, HoldEndReason, PendingHeartbeat};
 use crate::group::service::GroupEvent;
 use crate::io::{ConnId, ShardId};
 use crate::metadata::{CoordinatorType, restore};
@@ -90,7 +90,7 @@ impl<S: Storage> Broker<S> {
         }
         let owner = self.group_owner(group);
         if let Some(conn) = self.connections.by_id.get_mut(&request.origin.conn) {
-            conn.open_heartbeat = Some(OpenHeartbeat { seq: request.origin.seq, owner });
+            conn.pending_heartbeat = Some(PendingHeartbeat { seq: request.origin.seq, owner });
         }
     }
 
@@ -98,7 +98,7 @@ impl<S: Storage> Broker<S> {
     /// coordinator's shard cannot overtake the heartbeat itself.
     pub(crate) fn end_heartbeat_hold(&mut self, conn: ConnId, reason: HoldEndReason) {
         if let Some(open) =
-            self.connections.by_id.get_mut(&conn).and_then(|connection| connection.open_heartbeat.take())
+            self.connections.by_id.get_mut(&conn).and_then(|connection| connection.pending_heartbeat.take())
         {
             self.send(open.owner, ShardMessage::EndHeartbeatWait { conn, ending: reason });
         }

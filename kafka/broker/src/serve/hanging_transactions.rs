@@ -79,7 +79,8 @@ impl HangingTransactions {
                 .flatten()
                 .flat_map(|outcome| if let TxnOutcome::Transactions(all) = outcome { &all[..] } else { &[] });
             let known: Vec<&Transaction> = listed.map(|(_, transaction)| transaction).collect();
-            suspects.retain(|suspect| !known.iter().any(|transaction| is_claimed(image, suspect, transaction)));
+            suspects
+                .retain(|suspect| !known.iter().any(|transaction| belongs_to_transaction(image, suspect, transaction)));
         }
 
         // Transactions that are about to be aborted also stay suspects, in case the marker is not written.
@@ -91,7 +92,7 @@ impl HangingTransactions {
 
 /// Whether the suspect belongs to `transaction`, so that the coordinator will send its partition a marker when
 /// `transaction` ends.
-fn is_claimed(
+fn belongs_to_transaction(
     image: &MetadataImage,
     (key, producer_id, open): &(PartitionKey, i64, OpenTransaction),
     transaction: &Transaction,

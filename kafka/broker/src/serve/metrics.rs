@@ -29,7 +29,7 @@ impl<S: Storage> Broker<S> {
             }
             let latency_us = self.request_clock_us.saturating_sub(since_us);
             self.counters.record_responses(key, latency_us, seq - first);
-            if key == ApiKey::Fetch && (conn.is_follower || conn.client.is_at_controller) {
+            if key == ApiKey::Fetch && (conn.is_follower || conn.client.is_on_controller_listener) {
                 self.replication_counters.follower_fetches.record(latency_us, seq - first);
             }
         }

@@ -78,7 +78,7 @@ impl<S: Storage> Broker<S> {
         } else if origin.conn == IN_PROCESS_CONN {
             self.cluster.local_response(origin.seq, &parts);
         } else if let Some(conn) = self.connections.by_id.get_mut(&origin.conn) {
-            conn.open_heartbeat.take_if(|open_heartbeat| open_heartbeat.seq == origin.seq);
+            conn.pending_heartbeat.take_if(|pending_heartbeat| pending_heartbeat.seq == origin.seq);
             if conn.throttle.is_some() {
                 self.connections.throttle_mutation(connection_context!(self), origin, &parts);
             }

@@ -87,7 +87,7 @@ impl<S: Storage> Broker<S> {
 
         let conn = self.connections.by_id.get(&origin.conn);
         let is_for_node =
-            origin.shard == self.shard && conn.is_none_or(|it| it.is_follower || it.client.is_at_controller);
+            origin.shard == self.shard && conn.is_none_or(|it| it.is_follower || it.client.is_on_controller_listener);
         let memory = &mut self.response_memory;
         let has_room = is_for_node || memory.queued_bytes + memory.overcommitted_bytes < memory.bytes_max();
         if has_room {

@@ -26,7 +26,7 @@ impl ScramState {
 pub(super) struct KnownUsers<'a> {
     pub(super) image: &'a MetadataImage,
     pub(super) state: &'a mut ScramState,
-    pub(super) is_at_controller: bool,
+    pub(super) is_on_controller_listener: bool,
     pub(super) now: Now,
 }
 
@@ -36,7 +36,7 @@ impl KnownUsers<'_> {
         let node_user =
             self.image.settings().security.node_user.as_ref().filter(|_| self.image.clients().credentials.is_empty());
         let node_user =
-            node_user.filter(|(user, salted)| self.is_at_controller && (&**user, salted.hash) == (name, hash));
+            node_user.filter(|(user, salted)| self.is_on_controller_listener && (&**user, salted.hash) == (name, hash));
         let stored = self.image.clients().credentials.get(&(name.to_owned(), hash as i8)).cloned();
         let credential = stored.or_else(|| node_user.map(|(_, salted)| salted.credential()))?;
         Some((credential, Proven { name: name.to_owned(), expires_ms: None, by_token: false }))

@@ -18,7 +18,7 @@ impl<S: Storage> Broker<S> {
     /// Charges a request of `bytes` to its client's quotas, and sets its throttle time.
     #[inline]
     pub(super) fn throttle(&mut self, request: &mut Request<S::Chunk>, bytes: usize) {
-        if !self.image.clients().quotas.is_empty() && !request.client.is_at_controller {
+        if !self.image.clients().quotas.is_empty() && !request.client.is_on_controller_listener {
             self.connections.charge_quotas(connection_context!(self), request, bytes);
         }
     }
@@ -135,7 +135,7 @@ impl Connections {
         conn: ConnId,
         is_inter_broker: bool,
     ) {
-        let Some(client) = self.by_id.get(&conn).map(|it| &it.client).filter(|it| !it.is_at_controller) else {
+        let Some(client) = self.by_id.get(&conn).map(|it| &it.client).filter(|it| !it.is_on_controller_listener) else {
             return;
         };
         let (now_ms, sample_ms) = (cx.now.mono_ms, cx.settings.security.meters.sample_ms());

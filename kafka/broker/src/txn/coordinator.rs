@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_waits_until_the_coordinator_has_proved_its_leadership() {
+    fn an_error_response_waits_for_the_leadership_check() {
         let outcomes = [
             (Ok(()), ErrorCode::InvalidProducerIdMapping),
             (Err(ErrorCode::NotLeaderOrFollower), ErrorCode::NotCoordinator),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn long_ids_have_a_memory_limit_that_short_ones_ignore() {
+    fn oversized_ids_have_a_separate_memory_limit() {
         let (mut it, now) = (loaded(), Now::default());
         let init = |it: &mut TxnCoordinator, id: &str| {
             it.producer_ids = Block::starting(0);

@@ -89,7 +89,7 @@ impl TxnCoordinator {
 
         // A request that waits for producer ids may have no entry in `entries`, so search `held` itself for this
         // partition's transactional ids.
-        let orphans: Vec<TxnId> = self.held.keys().filter(|id| self.partition_for(id).is_err()).cloned().collect();
-        orphans.iter().for_each(|id| self.fail_held_requests(id, ErrorCode::NotCoordinator));
+        let unloaded_ids: Vec<TxnId> = self.held.keys().filter(|id| self.partition_for(id).is_err()).cloned().collect();
+        unloaded_ids.iter().for_each(|id| self.fail_held_requests(id, ErrorCode::NotCoordinator));
     }
 }

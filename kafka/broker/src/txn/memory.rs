@@ -17,15 +17,15 @@ impl TxnCoordinator {
     pub(super) fn check_memory_limit(&mut self, id: &str, request: &TxnRequest) -> Result<(), ErrorCode> {
         let bytes = ID_BYTES + id.len() + self.memory.max() / PARTITION_MEMORY_DIVISOR;
         // An id of more than 512 bytes must also fit the separate memory limit for such ids.
-        let is_short_enough = self.oversized_names.has_room_for(id);
-        if (is_short_enough && self.memory.has_room(bytes)) || self.entries.contains_key(id) {
+        let fits_oversized_limit = self.oversized_names.has_room_for(id);
+        if (fits_oversized_limit && self.memory.has_room(bytes)) || self.entries.contains_key(id) {
             return Ok(());
         }
 
         self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, "a new transactional id was refused");
 
         let ids_bytes = self.memory.used().saturating_sub(self.partition_memory.used());
-        let fits_once_transactions_end = is_short_enough && ids_bytes + bytes <= self.memory.max();
+        let fits_once_transactions_end = fits_oversized_limit && ids_bytes + bytes <= self.memory.max();
         Err(match request {
             TxnRequest::Init { .. } if !fits_once_transactions_end => ErrorCode::TransactionalIdAuthorizationFailed,
             _ => ErrorCode::CoordinatorNotAvailable,

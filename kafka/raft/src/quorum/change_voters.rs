@@ -36,22 +36,23 @@ pub(super) const NOT_LEADER: VoterChangeError =
     VoterChangeError(ErrorCode::NotLeaderOrFollower, "this node does not lead the quorum");
 const NO_COMMIT_YET: VoterChangeError =
     VoterChangeError(ErrorCode::RequestTimedOut, "the leader has committed nothing in its epoch yet");
-const BUSY: VoterChangeError = VoterChangeError(ErrorCode::RequestTimedOut, "another voter change is in progress");
+const CHANGE_IN_PROGRESS: VoterChangeError =
+    VoterChangeError(ErrorCode::RequestTimedOut, "another voter change is in progress");
 const UNREACHABLE: VoterChangeError =
     VoterChangeError(ErrorCode::RequestTimedOut, "the voter does not respond at its advertised address");
-const BEHIND: VoterChangeError =
+const NOT_CAUGHT_UP: VoterChangeError =
     VoterChangeError(ErrorCode::RequestTimedOut, "no replica with this id and directory has caught up");
 const UNCOMMITTED: VoterChangeError =
     VoterChangeError(ErrorCode::RequestTimedOut, "the change is in the log, and not committed yet");
-const TWO_NODES: VoterChangeError = VoterChangeError(
+const DUPLICATE_NODE_ID: VoterChangeError = VoterChangeError(
     ErrorCode::RequestTimedOut,
     "two nodes with this id are running; stop the one that is not to vote",
 );
-const NO_RECORDS: VoterChangeError = VoterChangeError(
+const EMPTY_MAJORITY: VoterChangeError = VoterChangeError(
     ErrorCode::RequestTimedOut,
     "too few of the other voters have replicated the log; start them first",
 );
-const STATIC: VoterChangeError =
+const STATIC_VOTERS: VoterChangeError =
     VoterChangeError(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
 const NO_KEY: VoterChangeError = VoterChangeError(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
 const NO_LISTENER: VoterChangeError =
@@ -65,7 +66,7 @@ const DUPLICATE: VoterChangeError =
 const ADDRESS_TAKEN: VoterChangeError =
     VoterChangeError(ErrorCode::InvalidRequest, "another voter advertises this address");
 const NOT_FOUND: VoterChangeError = VoterChangeError(ErrorCode::VoterNotFound, "no voter has this id and directory id");
-const LAST: VoterChangeError = VoterChangeError(ErrorCode::VoterNotFound, "the last voter cannot be removed");
+const LAST_VOTER: VoterChangeError = VoterChangeError(ErrorCode::VoterNotFound, "the last voter cannot be removed");
 const NO_MAJORITY: VoterChangeError =
     VoterChangeError(ErrorCode::InvalidRequest, "too few of the other voters are running and caught up");
 const NOT_ALL_READY: VoterChangeError =
@@ -157,7 +158,7 @@ impl Quorum {
     pub(super) fn on_remove_voter(&mut self, origin: Origin, request: &RemoveRaftVoterRequest<'_>) {
         let deadline_ms = self.clock.after(self.config.timeouts.request_ms);
         let key = ReplicaKey { id: request.voter_id, directory_id: request.voter_directory_id };
-        let step = if self.has_duplicate(key) { Err(TWO_NODES) } else { self.remove_voter(key) };
+        let step = if self.has_observer_with_same_id(key) { Err(DUPLICATE_NODE_ID) } else { self.remove_voter(key) };
         self.await_step(Requester { origin, kind: Kind::Remove, deadline_ms }, step);
     }
 
@@ -236,7 +237,7 @@ impl Quorum {
 
     /// Whether both this voter and an observer with the same node id are fetching. With auto-join, such an observer
     /// asks to remove the voter, because the observer assumes that the voter entry describes its own former disk.
-    fn has_duplicate(&self, voter: ReplicaKey) -> bool {
+    fn has_observer_with_same_id(&self, voter: ReplicaKey) -> bool {
         let (Role::Leader(leader), now) = (&self.role, self.clock.now) else { return false };
         let is_running = |key: ReplicaKey| {
             let fetched = leader.replicas.progress(key).fetched;
@@ -265,7 +266,7 @@ impl Quorum {
             return Err(NO_KEY);
         }
         self.voters().find(key).ok_or(NOT_FOUND)?;
-        let voters = self.voters().without(key.id).map_err(|_| LAST)?;
+        let voters = self.voters().without(key.id).map_err(|_| LAST_VOTER)?;
 
         // A voter with an empty log does not vote for a candidate that has records (`may_have_been_reformatted`), so a
         // voter set that needs that voter for a majority might never elect a leader again. Kafka restricts neither such
@@ -278,7 +279,7 @@ impl Quorum {
                 replicas.progress(voter).end_offset
             }
         };
-        majority_value(&voters, flushed).filter(|offset| *offset > 0).ok_or(NO_RECORDS)?;
+        majority_value(&voters, flushed).filter(|offset| *offset > 0).ok_or(EMPTY_MAJORITY)?;
 
         self.append_control(self.control_batch().voters(&voters));
         Ok(Step::Commit)
@@ -338,7 +339,9 @@ impl Quorum {
 
             // A lagging voter would enlarge the majority without helping to reach it.
             let caught_up = self.ready_leader()?.replicas.progress(voter.key).caught_up;
-            caught_up.filter(|then| self.clock.now.mono_ms < then.mono_ms + CAUGHT_UP_WITHIN_MS).ok_or(BEHIND)?;
+            caught_up
+                .filter(|then| self.clock.now.mono_ms < then.mono_ms + CAUGHT_UP_WITHIN_MS)
+                .ok_or(NOT_CAUGHT_UP)?;
         }
         let voters = self.voters().with(voter).map_err(|_| TOO_MANY)?;
         self.append_control(self.control_batch().voters(&voters));
@@ -351,7 +354,7 @@ impl Quorum {
         let Role::Leader(leader) = &self.role else { return Err(NOT_LEADER) };
         let high_watermark = leader.high_watermark.filter(|_| !self.disk.is_saving_state()).ok_or(NO_COMMIT_YET)?;
         if leader.change.is_some() || high_watermark < self.log.membership().since_offset {
-            Err(BUSY)
+            Err(CHANGE_IN_PROGRESS)
         } else {
             Ok(leader)
         }
@@ -367,7 +370,7 @@ impl Quorum {
 
     fn check_may_change(&self) -> Result<(), VoterChangeError> {
         self.ready_leader()?;
-        if self.kraft_version() == 0 { Err(STATIC) } else { Ok(()) }
+        if self.kraft_version() == 0 { Err(STATIC_VOTERS) } else { Ok(()) }
     }
 
     fn check_entry(

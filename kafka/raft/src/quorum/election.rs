@@ -150,7 +150,7 @@ impl Quorum {
     fn decide_vote(&mut self, voter_id: i32, request: &PartitionData) -> Result<Vote, ErrorCode> {
         let requester = ReplicaKey { id: request.replica_id, directory_id: request.replica_directory_id };
         let requester_end = OffsetAndEpoch { epoch: request.last_offset_epoch, offset: request.last_offset };
-        self.check_sender(requester.id, request.replica_epoch)?;
+        self.check_sender_id_and_epoch(requester.id, request.replica_epoch)?;
 
         // A candidate has just incremented its epoch, so it cannot have records of that epoch. A prospective one can.
         let last_epoch_max = if request.pre_vote { request.replica_epoch } else { request.replica_epoch - 1 };

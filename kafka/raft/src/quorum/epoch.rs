@@ -162,7 +162,7 @@ impl Quorum {
     /// alive, so it ends a pre-vote round in progress. A response from a third node that names the same leader does not
     /// end that round.
     fn accept_leader(&mut self, id: i32, epoch: i32, endpoints: Endpoints) -> Result<(), ErrorCode> {
-        self.check_sender(id, epoch)?;
+        self.check_sender_id_and_epoch(id, epoch)?;
         if let Err(alarm) = self.observe_leader(epoch, Some(id)) {
             self.raise_alarm(alarm);
             return Err(ErrorCode::UnknownServerError);

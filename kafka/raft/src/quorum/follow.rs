@@ -32,7 +32,7 @@ pub(super) struct Follower {
     /// Whether the log has reached a high watermark of this leader.
     pub(super) has_caught_up: bool,
     /// Whether this leader has accepted this replica's UpdateRaftVoter request.
-    pub(super) has_updated_leader: bool,
+    pub(super) is_voter_update_accepted: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

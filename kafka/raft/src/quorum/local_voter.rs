@@ -46,7 +46,7 @@ impl Quorum {
         }
         let request = match self.voters().by_id(self.config.local.id) {
             _ if self.is_abstaining => return,
-            _ if !follower.has_updated_leader && self.has_stale_entry() => self.update_request(),
+            _ if !follower.is_voter_update_accepted && self.has_stale_entry() => self.update_request(),
             _ if !self.wants_to_join || self.kraft_version() == 0 => return,
             Some(entry) if entry.key.matches(self.config.local) => return,
             // The entry has this node's id but the directory id of a lost disk. That entry must be removed before this
@@ -63,7 +63,7 @@ impl Quorum {
     pub(super) fn on_local_voter_updated(&mut self, response: &Response<'_>) {
         self.in_flight.back_off(RequestKind::UpdateLocalVoter, self.clock.after(self.config.timeouts.fetch_ms));
         if let (Role::Follower(follower), Response::UpdateRaftVoter(_)) = (&mut self.role, response) {
-            follower.has_updated_leader = true;
+            follower.is_voter_update_accepted = true;
         }
     }
 

@@ -98,10 +98,10 @@ impl Quorum {
     pub(super) fn can_become_candidate(&self) -> bool {
         let local = self.config.local;
         let needs_no_listener = self.is_only_voter() && self.config.static_voters.contains(local);
-        let is_leaving = self.log.membership().since_offset > self.high_watermark
+        let has_uncommitted_removal = self.log.membership().since_offset > self.high_watermark
             && self.log.previous_voters().is_some_and(|voters| voters.contains(local));
 
-        (self.voters().contains(local) || is_leaving)
+        (self.voters().contains(local) || has_uncommitted_removal)
             // This replica must have refetched the records that it acknowledged and then lost.
             && self.log_end_before_loss.is_none()
             // This replica must have the records that other nodes know to be committed.

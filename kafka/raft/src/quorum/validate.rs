@@ -28,7 +28,7 @@ use crate::voters::ReplicaKey;
 
 impl Quorum {
     /// Validates the sender of Vote, BeginQuorumEpoch or EndQuorumEpoch, and fences a stale epoch.
-    pub(super) fn check_sender(&self, id: i32, epoch: i32) -> Result<(), ErrorCode> {
+    pub(super) fn check_sender_id_and_epoch(&self, id: i32, epoch: i32) -> Result<(), ErrorCode> {
         if epoch < self.election_state.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }

@@ -185,12 +185,12 @@ impl ClassicGroup {
             leader: self.leader.as_ref().map(ToString::to_string).unwrap_or_default(),
             skip_assignment: false,
             member: id.to_string(),
-            members: if self.is_leader(id) { self.joined_members() } else { Vec::new() },
+            members: if self.is_leader(id) { self.members_for_leader() } else { Vec::new() },
         }
     }
 
     /// All members, with their metadata for the selected protocol.
-    pub(crate) fn joined_members(&self) -> Vec<JoinedMember> {
+    pub(crate) fn members_for_leader(&self) -> Vec<JoinedMember> {
         let protocol: &str = self.protocol().map_or("", |p| p);
         let joined = |(id, m): (&MemberId, &Member)| JoinedMember {
             member: id.clone(),

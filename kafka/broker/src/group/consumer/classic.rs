@@ -221,7 +221,7 @@ impl Group {
         // it needs this response to learn which partitions to revoke, and rejoins afterwards. The member epoch is
         // compared with the assignment epoch and not with the group epoch, because while the next target assignment is
         // pending, rejoining would only return the same generation.
-        if state.assignment_epoch > member.epoch && member.state != MemberState::Unrevoked {
+        if state.assignment_epoch > member.epoch && member.state != MemberState::UnrevokedPartitions {
             state.await_join(cx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
         }
@@ -252,8 +252,9 @@ impl Group {
         let is_deferred = cx.timers.is_set(&Timer::Assign(self.id.clone()));
         let reachable_epoch = if is_deferred { state.assignment_epoch } else { state.epoch };
         let has_released_partitions =
-            member.state == MemberState::Unreleased && !state.waits_for_others(&request.member, member);
-        if member.epoch < reachable_epoch || member.state == MemberState::Unrevoked || has_released_partitions {
+            member.state == MemberState::UnreleasedPartitions && !state.waits_for_others(&request.member, member);
+        if member.epoch < reachable_epoch || member.state == MemberState::UnrevokedPartitions || has_released_partitions
+        {
             state.await_join(cx, &self.id, &request.member, member);
             return Err(ErrorCode::RebalanceInProgress);
         }

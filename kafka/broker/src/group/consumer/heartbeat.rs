@@ -290,7 +290,7 @@ impl GroupCoordinator {
         // member, this step does nothing.
         match joining {
             JoinKind::Replacing(old) => state.replace_static_member(&mut step, &old, &request.member),
-            JoinKind::Direct => state.rejoin_static(&request.member),
+            JoinKind::Direct => state.reset_epoch_if_static_rejoin(&request.member),
         }
         let reply = state.heartbeat(&mut step, request);
         let mut records = step.records;
@@ -405,7 +405,8 @@ impl ConsumerGroup {
     /// its target assignment.
     pub(crate) fn interval_ms(&self, cx: &GroupContext, group: &GroupId, id: &MemberId) -> u64 {
         let interval_ms = cx.group_config_u64(group, "consumer.heartbeat.interval.ms");
-        let awaits_others = self.members.get(id).is_some_and(|member| member.state == MemberState::Unreleased);
+        let awaits_others =
+            self.members.get(id).is_some_and(|member| member.state == MemberState::UnreleasedPartitions);
         if awaits_others { interval_ms.min(cx.settings.consumer.reconciliation_interval_ms) } else { interval_ms }
     }
 

@@ -100,7 +100,7 @@ impl ConsumerGroup {
 
     /// If `id` is a static member that has left temporarily and now returns under the same member id, resets its epoch
     /// to 0, as for a static member with a new id. Does nothing for any other member.
-    pub(super) fn rejoin_static(&mut self, id: &MemberId) {
+    pub(super) fn reset_epoch_if_static_rejoin(&mut self, id: &MemberId) {
         if let Some(member) = self.members.get_mut(id).filter(|member| member.epoch == STATIC_LEAVE_EPOCH) {
             member.epoch = 0;
             member.previous_epoch = 0;
@@ -157,8 +157,8 @@ impl ConsumerGroup {
         let assigned = member.assigned.clone();
 
         // The member has stopped consuming, so a pending revocation is complete.
-        if member.state == MemberState::Unrevoked {
-            member.state = MemberState::Unreleased;
+        if member.state == MemberState::UnrevokedPartitions {
+            member.state = MemberState::UnreleasedPartitions;
         }
         self.set_assignment(id, assigned, PartitionSet::new());
         step.records.extend(records::current_assignment(step.group, id, self));

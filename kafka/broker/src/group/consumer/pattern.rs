@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_re2_does_not_know_is_refused() {
+    fn syntax_that_re2_lacks_is_rejected() {
         for bad in ["(", "a)(b", "[", "*a", r"(a)\1", "(?=a)b", "(?<!a)b", "a{2,1}", r"\8"] {
             assert!(matches!(Pattern::new(bad), Err(BadPattern::Syntax { .. })), "{bad}");
         }

@@ -139,11 +139,11 @@ impl ConsumerGroup {
 
         // A member that cannot move towards its target yet must still revoke the topics that it no longer subscribes
         // to.
-        let may_have_unsubscribed = is_stale || member.state == MemberState::Unrevoked;
+        let may_have_unsubscribed = is_stale || member.state == MemberState::UnrevokedPartitions;
         let next =
             next.or_else(|| may_have_unsubscribed.then(|| reconcile::unsubscribe(member, owned, is_unsubscribed))?);
         let Some(next) = next else { return false };
-        if next.state == MemberState::Unreleased {
+        if next.state == MemberState::UnreleasedPartitions {
             marks::reached!("broker: a member waited for another to revoke partitions");
         }
         let is_classic = member.is_classic();
@@ -166,8 +166,8 @@ impl ConsumerGroup {
         let timer = Timer::Rebalance(step.group.clone(), id.clone());
         match next.state {
             _ if is_classic => {}
-            MemberState::Unrevoked => step.cx.set_timer(timer, rebalance_ms),
-            MemberState::Stable | MemberState::Unreleased => step.cx.timers.cancel(timer),
+            MemberState::UnrevokedPartitions => step.cx.set_timer(timer, rebalance_ms),
+            MemberState::Stable | MemberState::UnreleasedPartitions => step.cx.timers.cancel(timer),
         }
         assignment_changed
     }

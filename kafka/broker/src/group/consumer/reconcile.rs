@@ -31,21 +31,21 @@ pub(crate) fn next_assignment(
 ) -> Option<NextAssignment> {
     let epoch = match member.state {
         MemberState::Stable if member.epoch == target_epoch => return None,
-        MemberState::Unrevoked if still_owns(owned, &member.revoking) => return None,
+        MemberState::UnrevokedPartitions if still_owns(owned, &member.revoking) => return None,
         // The member has acknowledged its revocation, so its epoch increases by one, even if it must revoke more
         // partitions next. The guard excludes a revocation that `unsubscribe` started: such a member may already have
         // the target's epoch, and must not pass it.
-        MemberState::Unrevoked if member.epoch < target_epoch => member.epoch + 1,
-        MemberState::Unrevoked | MemberState::Stable | MemberState::Unreleased => member.epoch,
+        MemberState::UnrevokedPartitions if member.epoch < target_epoch => member.epoch + 1,
+        MemberState::UnrevokedPartitions | MemberState::Stable | MemberState::UnreleasedPartitions => member.epoch,
     };
     let next = compute_next_assignment(member, epoch, target_epoch, target, owned, is_free);
     assert_eq!(
-        next.state == MemberState::Unrevoked,
+        next.state == MemberState::UnrevokedPartitions,
         !next.revoking.is_empty(),
-        "a member is Unrevoked exactly while it has partitions to revoke"
+        "a member is UnrevokedPartitions exactly while it has partitions to revoke"
     );
     assert!(
-        next.state == MemberState::Unrevoked || next.epoch == target_epoch,
+        next.state == MemberState::UnrevokedPartitions || next.epoch == target_epoch,
         "only a revocation keeps a member from the target epoch"
     );
     debug_assert!(partitions::is_subset(&next.assigned, target), "a member is assigned only its target");
@@ -73,7 +73,7 @@ pub(crate) fn unsubscribe(
         revoking.entry(*topic).or_default().extend(assigned.remove(topic).unwrap_or_default());
     }
     Some(match still_owns(owned, &revoking) {
-        true => NextAssignment { epoch: member.epoch, state: MemberState::Unrevoked, assigned, revoking },
+        true => NextAssignment { epoch: member.epoch, state: MemberState::UnrevokedPartitions, assigned, revoking },
         false => NextAssignment { epoch: member.epoch, state: member.state, assigned, revoking: PartitionSet::new() },
     })
 }
@@ -97,7 +97,7 @@ fn compute_next_assignment(
 
     // Until the member has revoked these partitions, it gets neither new partitions nor the target's epoch.
     if !revoking.is_empty() && still_owns(owned, &revoking) {
-        return NextAssignment { epoch, state: MemberState::Unrevoked, assigned, revoking };
+        return NextAssignment { epoch, state: MemberState::UnrevokedPartitions, assigned, revoking };
     }
 
     // The member gets the target partitions that have no owner now. It gets the others in later heartbeats, as their
@@ -113,7 +113,7 @@ fn compute_next_assignment(
             waits = true;
         }
     }
-    let state = if waits { MemberState::Unreleased } else { MemberState::Stable };
+    let state = if waits { MemberState::UnreleasedPartitions } else { MemberState::Stable };
     NextAssignment { epoch: target_epoch, state, assigned, revoking: PartitionSet::new() }
 }
 
@@ -144,25 +144,37 @@ mod tests {
     }
 
     #[test]
-    fn every_step_of_a_member() {
-        use MemberState::{Stable, Unreleased, Unrevoked};
+    fn next_assignment_covers_every_reconciliation_transition() {
+        use MemberState::{Stable, UnreleasedPartitions, UnrevokedPartitions};
         let nothing: Option<&[i32]> = None;
 
         // The member; the target epoch and partitions; what it reports as owned; what others own; the next state.
         let table = [
             (member(2, Stable, &[1], &[]), (2, &[1][..]), nothing, &[][..], None),
             (member(1, Stable, &[], &[]), (2, &[1, 2]), nothing, &[], state(2, Stable, &[1, 2], &[])),
-            (member(1, Stable, &[1, 2], &[]), (2, &[1]), nothing, &[], state(1, Unrevoked, &[1], &[2])),
+            (member(1, Stable, &[1, 2], &[]), (2, &[1]), nothing, &[], state(1, UnrevokedPartitions, &[1], &[2])),
             (member(1, Stable, &[1, 2], &[]), (2, &[1]), Some(&[1][..]), &[], state(2, Stable, &[1], &[])),
-            (member(1, Unrevoked, &[1], &[2]), (2, &[1]), nothing, &[], None),
-            (member(1, Unrevoked, &[1], &[2]), (2, &[1]), Some(&[1, 2]), &[], None),
-            (member(1, Unrevoked, &[1], &[2]), (2, &[1]), Some(&[1]), &[], state(2, Stable, &[1], &[])),
-            (member(1, Unrevoked, &[1], &[2]), (3, &[3]), Some(&[1]), &[], state(2, Unrevoked, &[], &[1])),
-            (member(1, Stable, &[], &[]), (2, &[1]), nothing, &[1], state(2, Unreleased, &[], &[])),
-            (member(1, Stable, &[], &[]), (2, &[1, 2]), nothing, &[1], state(2, Unreleased, &[2], &[])),
-            (member(2, Unreleased, &[2], &[]), (2, &[1, 2]), nothing, &[1], None),
-            (member(2, Unreleased, &[2], &[]), (2, &[1, 2]), nothing, &[], state(2, Stable, &[1, 2], &[])),
-            (member(2, Unreleased, &[2], &[]), (3, &[1]), nothing, &[], state(2, Unrevoked, &[], &[2])),
+            (member(1, UnrevokedPartitions, &[1], &[2]), (2, &[1]), nothing, &[], None),
+            (member(1, UnrevokedPartitions, &[1], &[2]), (2, &[1]), Some(&[1, 2]), &[], None),
+            (member(1, UnrevokedPartitions, &[1], &[2]), (2, &[1]), Some(&[1]), &[], state(2, Stable, &[1], &[])),
+            (
+                member(1, UnrevokedPartitions, &[1], &[2]),
+                (3, &[3]),
+                Some(&[1]),
+                &[],
+                state(2, UnrevokedPartitions, &[], &[1]),
+            ),
+            (member(1, Stable, &[], &[]), (2, &[1]), nothing, &[1], state(2, UnreleasedPartitions, &[], &[])),
+            (member(1, Stable, &[], &[]), (2, &[1, 2]), nothing, &[1], state(2, UnreleasedPartitions, &[2], &[])),
+            (member(2, UnreleasedPartitions, &[2], &[]), (2, &[1, 2]), nothing, &[1], None),
+            (member(2, UnreleasedPartitions, &[2], &[]), (2, &[1, 2]), nothing, &[], state(2, Stable, &[1, 2], &[])),
+            (
+                member(2, UnreleasedPartitions, &[2], &[]),
+                (3, &[1]),
+                nothing,
+                &[],
+                state(2, UnrevokedPartitions, &[], &[2]),
+            ),
         ];
         for (row, (before, (epoch, target), owned, held, after)) in table.into_iter().enumerate() {
             let owned = owned.map(set);

@@ -185,7 +185,7 @@ pub(super) fn decode_metadata(value: &ConsumerGroupMemberMetadataValue<'_>) -> R
 /// Each partition with the epoch in which it was assigned.
 ///
 /// Kafka before 4.3 wrote no assignment epochs. Such partitions count as assigned in the member's epoch.
-pub(super) fn decode_held(topics: &[TopicPartitions], member_epoch: i32) -> Vec<((Uuid, i32), i32)> {
+pub(super) fn decode_partitions_with_epochs(topics: &[TopicPartitions], member_epoch: i32) -> Vec<((Uuid, i32), i32)> {
     let mut all = Vec::new();
     for topic in topics {
         let epochs = topic.assignment_epochs.as_deref().unwrap_or_default();

@@ -67,7 +67,7 @@ impl Replay for ConsumerGroup {
         self.checked_topics_version = u64::MAX;
         for (id, member) in &self.members {
             self.restart_session(cx, group, id);
-            if member.state == MemberState::Unrevoked && !member.is_classic() {
+            if member.state == MemberState::UnrevokedPartitions && !member.is_classic() {
                 let timer = Timer::Rebalance(group.clone(), id.clone());
                 cx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms));
             }
@@ -77,8 +77,8 @@ impl Replay for ConsumerGroup {
 
 impl ConsumerGroup {
     fn replay_current(&mut self, id: &MemberId, value: &ConsumerGroupCurrentMemberAssignmentValue) {
-        let assigned = records::decode_held(&value.assigned_partitions, value.member_epoch);
-        let revoking = records::decode_held(&value.partitions_pending_revocation, value.member_epoch);
+        let assigned = records::decode_partitions_with_epochs(&value.assigned_partitions, value.member_epoch);
+        let revoking = records::decode_partitions_with_epochs(&value.partitions_pending_revocation, value.member_epoch);
         self.set_assignment(id, PartitionSet::new(), PartitionSet::new());
         for &(partition, since) in assigned.iter().chain(&revoking) {
             self.replay_owner(id, partition, since);

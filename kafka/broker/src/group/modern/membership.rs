@@ -35,9 +35,9 @@ pub(crate) enum MemberState {
     #[default]
     Stable = 0,
     /// The member must revoke partitions before it gets the next epoch.
-    Unrevoked = 1,
+    UnrevokedPartitions = 1,
     /// The member waits for other members to revoke partitions of its target assignment.
-    Unreleased = 2,
+    UnreleasedPartitions = 2,
 }
 
 impl From<i8> for MemberState {
@@ -45,8 +45,8 @@ impl From<i8> for MemberState {
     fn from(code: i8) -> Self {
         match code {
             0 => MemberState::Stable,
-            1 => MemberState::Unrevoked,
-            _ => MemberState::Unreleased,
+            1 => MemberState::UnrevokedPartitions,
+            _ => MemberState::UnreleasedPartitions,
         }
     }
 }

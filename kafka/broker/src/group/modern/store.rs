@@ -98,7 +98,7 @@ impl PersistenceState {
 impl dyn ModernGroup {
     /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such
     /// members.
-    fn missed_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
+    fn removed_member_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
         let removed_members = self.persistence().removed_members.clone();
         removed_members
             .iter()
@@ -109,7 +109,8 @@ impl dyn ModernGroup {
 
     /// All tombstones that are needed to delete or convert the group.
     pub(crate) fn all_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let mut records = if self.persistence().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
+        let mut records =
+            if self.persistence().needs_snapshot { self.removed_member_tombstones(group) } else { Vec::new() };
         records.extend(self.tombstones(group));
         records
     }
@@ -153,7 +154,7 @@ impl Group {
         // They replace the records of this update, except for its tombstones, which are still needed.
         if std::mem::take(&mut state.persistence().needs_snapshot) {
             records.retain(|record| record.value.is_none());
-            records.extend(state.missed_tombstones(&self.id));
+            records.extend(state.removed_member_tombstones(&self.id));
             records.extend(state.snapshot(&self.id));
         }
         let last = state.persistence().last_append;

@@ -112,8 +112,8 @@ impl StreamsGroup {
     pub(super) fn watch_revocation(&self, cx: &mut GroupContext, group: &GroupId, id: &MemberId) {
         let (member, timer) = (&self.members[id], Timer::Rebalance(group.clone(), id.clone()));
         match member.current.state {
-            MemberState::Unrevoked => cx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms)),
-            MemberState::Stable | MemberState::Unreleased => cx.timers.cancel(timer),
+            MemberState::UnrevokedPartitions => cx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms)),
+            MemberState::Stable | MemberState::UnreleasedPartitions => cx.timers.cancel(timer),
         }
     }
 }

@@ -36,13 +36,13 @@ pub(super) fn next(
 ) -> Option<Current> {
     let revocation_epoch = match current.state {
         MemberState::Stable if current.epoch == target_epoch => return None,
-        MemberState::Unrevoked if is_revoking(current, owned) => return None,
+        MemberState::UnrevokedPartitions if is_revoking(current, owned) => return None,
         // A completed revocation is a step of its own, even if another follows.
-        MemberState::Unrevoked => current.epoch.saturating_add(1),
-        MemberState::Stable | MemberState::Unreleased => current.epoch,
+        MemberState::UnrevokedPartitions => current.epoch.saturating_add(1),
+        MemberState::Stable | MemberState::UnreleasedPartitions => current.epoch,
     };
 
-    let mut next = Current { epoch: revocation_epoch, state: MemberState::Unrevoked, ..Current::default() };
+    let mut next = Current { epoch: revocation_epoch, state: MemberState::UnrevokedPartitions, ..Current::default() };
     for (task, &role) in &current.assigned {
         let kept = match target.get(task).copied() {
             Some(Role::Active) if role != Role::Active => (promotion == Promotion::InPlace).then_some(role),
@@ -62,7 +62,7 @@ pub(super) fn next(
             if next.assigned.get(task) == Some(&role) || (!must_wait && is_free(task, role)) {
                 next.assigned.insert(task.clone(), role);
             } else {
-                next.state = MemberState::Unreleased;
+                next.state = MemberState::UnreleasedPartitions;
             }
         }
     }

@@ -50,7 +50,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         request.header.version < 3 || (is_valid(&body.client_software_name) && is_valid(&body.client_software_version));
     let response = if !has_valid_software || body.cluster_id.is_some() != (body.node_id != -1) {
         ApiVersionsResponse { error_code: ErrorCode::InvalidRequest.code(), ..ApiVersionsResponse::default() }
-    } else if !request.client.is_at_controller && is_misrouted(broker, &body) {
+    } else if !request.client.is_on_controller_listener && is_misrouted(broker, &body) {
         ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired.code(), ..ApiVersionsResponse::default() }
     } else {
         if let Some(conn) = broker.connections.by_id.get_mut(&request.origin.conn) {
@@ -128,7 +128,7 @@ fn response<S: Storage>(
 ) -> ApiVersionsResponse<'static> {
     let lowest = |row: &ApiVersionRow| broker.settings.legacy_clients.advertised_min(row.key, row.min);
     // A later row for the same key overrides an earlier one, so a controller listener advertises the quorum's versions.
-    let controller_rows = CONTROLLER_VERSIONS.iter().chain(raft::VERSIONS).filter(|_| client.is_at_controller);
+    let controller_rows = CONTROLLER_VERSIONS.iter().chain(raft::VERSIONS).filter(|_| client.is_on_controller_listener);
     let known: BTreeMap<i16, &ApiVersionRow> =
         VERSIONS.iter().chain(TELEMETRY_VERSIONS).chain(controller_rows).map(|row| (row.key as i16, row)).collect_map();
     let served = known.into_values().filter(|known| super::lookup(broker, client, known.key).is_advertised());

@@ -44,7 +44,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         return Ok(());
     }
 
-    if private_resources::is_for_controller(&body) && !request.client.is_at_controller {
+    if private_resources::is_for_controller(&body) && !request.client.is_on_controller_listener {
         if !broker.pass_to_controller_shard(request) {
             broker.forward_to_active_controller(request);
         }

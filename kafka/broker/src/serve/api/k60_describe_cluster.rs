@@ -19,8 +19,8 @@ const CONTROLLERS: i8 = 2;
 /// Describes the cluster.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     // A new node needs the cluster id from a controller, possibly before there is a quorum.
-    let is_at_controller = request.client.is_at_controller;
-    if !broker.is_ready() && !is_at_controller {
+    let is_on_controller_listener = request.client.is_on_controller_listener;
+    if !broker.is_ready() && !is_on_controller_listener {
         broker.controller_host.defer_until_ready(request);
         return Ok(());
     }
@@ -30,7 +30,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 
     // A joining node sends this request too, and may have only CLUSTER_ACTION.
     let access = broker.access(request);
-    let is_denied = is_at_controller
+    let is_denied = is_on_controller_listener
         && !access.unaudited().may_on_cluster(Operation::ClusterAction)
         && !access.may_on_cluster(Operation::Alter);
     let refused = match body.endpoint_type {
@@ -38,12 +38,12 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             ErrorCode::ClusterAuthorizationFailed,
             "DescribeCluster on a controller needs ALTER or CLUSTER_ACTION on the cluster",
         )),
-        BROKERS if is_at_controller => Some((
+        BROKERS if is_on_controller_listener => Some((
             ErrorCode::MismatchedEndpointType,
             "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER",
         )),
         BROKERS => None,
-        CONTROLLERS if is_at_controller => None,
+        CONTROLLERS if is_on_controller_listener => None,
         CONTROLLERS => Some((
             ErrorCode::MismatchedEndpointType,
             "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER",
@@ -52,7 +52,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     };
 
     let settings = image.settings();
-    let (controller_id, nodes) = if is_at_controller {
+    let (controller_id, nodes) = if is_on_controller_listener {
         broker.cluster.controllers(&image, broker.settings.controller_listener_at(request.client.local))
     } else if body.include_fenced_brokers {
         (
@@ -67,8 +67,8 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
         broker_id: at.id,
         host: at.host.into(),
         port: i32::from(at.port),
-        rack: image.rack(at.id).filter(|_| !is_at_controller).map(Str::Borrowed),
-        is_fenced: !is_at_controller && image.broker(at.id).is_some_and(|known| known.fenced),
+        rack: image.rack(at.id).filter(|_| !is_on_controller_listener).map(Str::Borrowed),
+        is_fenced: !is_on_controller_listener && image.broker(at.id).is_some_and(|known| known.fenced),
     });
 
     let response = match refused {

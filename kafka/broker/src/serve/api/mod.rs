@@ -136,11 +136,12 @@ impl<S: Storage> Api<S> {
 
 /// How an API key is served on the listener that `client` has connected to.
 pub(crate) fn lookup<S: Storage>(broker: &Broker<S>, client: &Client, key: ApiKey) -> Api<S> {
-    let takes_telemetry = || !client.is_at_controller && telemetry::is_accepted(&broker.image, &broker.settings);
+    let takes_telemetry =
+        || !client.is_on_controller_listener && telemetry::is_accepted(&broker.image, &broker.settings);
     match key {
         ApiKey::GetTelemetrySubscriptions if takes_telemetry() => Api::Local(k71_get_telemetry_subscriptions::handle),
         ApiKey::PushTelemetry if takes_telemetry() => Api::Local(k72_push_telemetry::handle),
-        _ if client.is_at_controller => controller_api(key),
+        _ if client.is_on_controller_listener => controller_api(key),
         _ => broker_api(key),
     }
 }

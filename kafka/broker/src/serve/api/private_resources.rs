@@ -28,7 +28,7 @@ pub(super) fn serve_local<S: Storage>(
 ) -> bool {
     let [resource] = &body.resources[..] else { return false };
     let Some(call) = PrivateCall::of(resource) else { return false };
-    if call.route() != Route::Shard || request.client.is_at_controller {
+    if call.route() != Route::Shard || request.client.is_on_controller_listener {
         return false;
     }
 
@@ -79,17 +79,20 @@ pub(super) fn describe<'a, S: Storage>(
         Some(PrivateCall::RegionStatus) => {
             broker.region_reports().iter().flat_map(|report| report.encode(usize::MAX)).collect()
         }
-        Some(PrivateCall::RegionReport) if request.client.is_at_controller => {
+        Some(PrivateCall::RegionReport) if request.client.is_on_controller_listener => {
             broker.cluster.region.receive_report(&broker.image, broker.now, lines);
             Vec::new()
         }
-        Some(PrivateCall::Balancer) if request.client.is_at_controller => match broker.controller_host.controller() {
-            Some(controller) => {
-                let stalled = controller.job_stall(broker.now.mono_ms).map(|text| format!("{STALLED_PREFIX}{text}"));
-                controller.balancer_status(broker.now.mono_ms).encode().into_iter().chain(stalled).collect()
+        Some(PrivateCall::Balancer) if request.client.is_on_controller_listener => {
+            match broker.controller_host.controller() {
+                Some(controller) => {
+                    let stalled =
+                        controller.job_stall(broker.now.mono_ms).map(|text| format!("{STALLED_PREFIX}{text}"));
+                    controller.balancer_status(broker.now.mono_ms).encode().into_iter().chain(stalled).collect()
+                }
+                None => return result(resource, Err(&ErrorCode::NotController.into())),
             }
-            None => return result(resource, Err(&ErrorCode::NotController.into())),
-        },
+        }
         _ => return result(resource, Err(&ErrorCode::InvalidRequest.into())),
     };
     result(resource, Ok(lines))

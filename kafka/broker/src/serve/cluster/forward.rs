@@ -32,7 +32,7 @@ impl<S: Storage> Broker<S> {
 
     pub(super) fn drive_forwards(&mut self, timer: &mut Timer) {
         let applied = self.cluster.membership.as_ref().map(|it| it.applied());
-        self.cluster.forwards.follow_users(&self.image);
+        self.cluster.forwards.stop_first_users_once_added(&self.image);
         let has_caught_up = self.image.is_unfenced(self.settings.node_id) || self.controller_host.controller.is_some();
         if applied.is_some() && has_caught_up {
             self.cluster.forwards.send_first_users(context!(self), timer);
@@ -42,7 +42,7 @@ impl<S: Storage> Broker<S> {
     }
 
     pub(super) fn drain_forwards(&mut self) {
-        while let Some((caller, response)) = self.cluster.forwards.poll_ended() {
+        while let Some((caller, response)) = self.cluster.forwards.poll_completed() {
             self.end_forward(caller, response);
         }
     }

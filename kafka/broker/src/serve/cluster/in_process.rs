@@ -20,8 +20,11 @@ impl<S: Storage> Broker<S> {
             // is authorized as that client.
             let address = SocketAddr::from(([127, 0, 0, 1], 0));
             let identity = Some(Arc::new(Identity { principal: loopback::NODE_PRINCIPAL.to_owned(), by_token: false }));
-            let client =
-                Client { identity, is_at_controller: channel.is_to_controllers(), ..Client::new(address, address) };
+            let client = Client {
+                identity,
+                is_on_controller_listener: channel.is_to_controllers(),
+                ..Client::new(address, address)
+            };
 
             let origin = Origin { shard: self.shard, conn: IN_PROCESS_CONN, seq };
             self.send(CONTROLLER, ShardMessage::ForwardedRequest { origin, client, frame });

@@ -68,7 +68,7 @@ impl Connections {
     pub(in crate::serve) fn disconnect_clients(&mut self, cx: &mut Context<'_, impl Chunk>, now_us: u64) {
         let old = self.by_id.iter_mut().filter_map(|(id, conn)| {
             conn.first_leader_request_us.take_if(|since_us| now_us >= *since_us + CONNECTION_AGE_US)?;
-            (!conn.client.is_at_controller).then_some(*id)
+            (!conn.client.is_on_controller_listener).then_some(*id)
         });
         for conn in old.collect::<Vec<_>>() {
             let reason = "this node may have been replaced as a leader, so the client has to refresh its metadata";

@@ -57,7 +57,7 @@ impl<S: Storage> Broker<S> {
     /// Serves a Raft request, or forwards one that arrived on a broker's listener to the quorum's leader.
     pub(in crate::serve) fn serve_quorum_request(&mut self, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
         let mut body = request.body(|r, version| raft::Request::decode(r, request.header.key, version))?;
-        if !request.client.is_at_controller {
+        if !request.client.is_on_controller_listener {
             if !self.pass_to_controller_shard(request) {
                 self.forward_to_active_controller(request);
             }

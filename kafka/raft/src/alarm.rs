@@ -9,7 +9,7 @@ use crate::voters::Address;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AlarmKind {
     /// A peer rejects this node's requests with an error that is not transient.
-    #[error("{} refuses this node's requests: {}{}", .0, .1, if *.1 == ErrorCode::ClusterAuthorizationFailed { "; add the principal that its log names to super.users" } else { "" })]
+    #[error("{} refuses this node's requests: {}{}", .0, .1, if *.1 == ErrorCode::ClusterAuthorizationFailed { "; add this node's principal, which the peer logs, to super.users" } else { "" })]
     RequestRejected(Address, ErrorCode),
     /// A response does not match its request.
     #[error("{0} sent a response that does not match the request")]

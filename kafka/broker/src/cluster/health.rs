@@ -163,7 +163,7 @@ impl Watchdog {
                 dir.is_gone = true;
                 tracing::error!(
                     "log directory {} has vanished, so its records cannot be read. Stop the node, put the directory back, and \
-                     start it. Do not give up records that are reported as damaged meanwhile",
+                     start it. Do not discard records that are reported as damaged meanwhile",
                     dir.path
                 );
             }

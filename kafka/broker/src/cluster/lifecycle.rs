@@ -1,7 +1,7 @@
 //! Broker registration, heartbeats and controlled shutdown (KIP-631), as in Kafka's `BrokerLifecycleManager`.
 //!
 //! ```text
-//! metadata caught up ─► registration sent ─► registration applied by all shards ─► unfenced ─► controlled shutdown
+//! metadata caught up ─► registration sent ─► applied by all shards ─► unfenced ─► controlled shutdown
 //! ```
 
 use super::health::{DirHealth, NodeHealth};

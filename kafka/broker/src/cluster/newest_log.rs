@@ -96,7 +96,9 @@ impl Search {
 
         let asked_ms = asked_ms.unwrap_or(now_ms);
         if now_ms > asked_ms + UPLOAD_START_TIMEOUT_MS {
-            tracing::warn!("node {node} has newer metadata and does not send it, which needs release 0.4 or later");
+            tracing::warn!(
+                "node {node} has newer metadata but does not upload it; uploading needs release 0.4 or later"
+            );
             self.skip_node(node);
             return false;
         }

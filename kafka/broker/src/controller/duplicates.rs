@@ -95,8 +95,8 @@ impl RejectedRegistrations {
             } else if is_awaited() {
                 if earlier.is_none_or(|it| !it.has_warned) {
                     plan.warn(format!(
-                        "the process at {} has the log directory that partitions of broker {id} wait for, but another one has taken \
-                         that node.id. Stop the other one",
+                        "the process at {} has the log directory that partitions of broker {id} wait for, but another process has taken \
+                         that node.id. Stop that other process",
                         address(new)
                     ));
                 }

@@ -264,7 +264,7 @@ impl GroupCoordinator {
     /// Creates an Empty group. [`GroupCoordinator::check_active`] must have passed.
     #[expect(clippy::expect_used, reason = "an active group has a partition")]
     pub(super) fn new_group(&mut self, id: GroupId) -> Group {
-        let partition = self.partition_of(&id).expect("checked to be active");
+        let partition = self.partition_of(&id).expect("check_active has found the group's partition");
         Group::new(id, self.next_incarnation(), partition, &self.cx.oversized_names).charged_to(&self.cx.offset_memory)
     }
 

@@ -49,7 +49,7 @@ impl GroupCoordinator {
             DecodedRecord::Share(record) => self.replay_modern(partition, record, ShareGroup::initial)?,
             DecodedRecord::Consumer(record) => self.replay_modern(partition, record, ConsumerGroup::initial)?,
             DecodedRecord::Streams(record) => self.replay_modern(partition, record, StreamsGroup::initial)?,
-            DecodedRecord::Foreign { kind } => tracing::debug!(kind, "record of another kind of group skipped"),
+            DecodedRecord::Foreign { kind } => tracing::debug!(kind, "skipped a record of an unknown type"),
         }
         Ok(())
     }

@@ -60,7 +60,7 @@ impl Membership {
             let meanwhile = if is_ready {
                 "Partitions keep their leaders, and metadata cannot be changed"
             } else {
-                "This node waits, as it also does while another node has its node.id"
+                "This node waits. Another possible cause is a second node with the same node.id"
             };
             let mut hints = voter_directories_hint(self.replica.quorum.voters());
             if health.is_slow {
@@ -88,7 +88,7 @@ impl Membership {
             if self.replica.quorum.log_end() < lost {
                 tracing::warn!(
                     "This node's metadata log was damaged, and no active controller supplies it up to offset {} in epoch {}. An \
-                     election needs a majority of the voters, and an intact log that reaches as far as theirs did. Start all \
+                     election needs a majority of the voters, and an intact log that is as long as their logs were. Start all \
                      voters. If none has such a log, see --merge in `ringlog cluster recover --help`",
                     lost.offset,
                     lost.epoch
@@ -253,7 +253,7 @@ fn voter_directories_hint(voters: &VoterSet) -> String {
         return String::new();
     }
     format!(
-        ". Among the voters {}. A voter can change its address only while a controller is active. If most of these disks are \
+        ". In the voter set, {}. A voter can change its address only while a controller is active. If most of these disks are \
          lost, keep this one, and see `ringlog cluster recover --help`",
         named.join(", ")
     )

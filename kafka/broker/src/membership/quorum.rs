@@ -289,7 +289,7 @@ impl Membership {
                     AlarmKind::RequestRejected(at, ErrorCode::InconsistentClusterId) => tracing::error!(
                         "{at} belongs to another cluster than this node ({}): one of the two was formatted separately. \
                          Keep the log directories that have your records, and do not edit their cluster.id. Start the \
-                         other with an empty directory: it joins",
+                         other node with an empty log directory, and it will join",
                         cx.settings.cluster_id.as_deref().unwrap_or_default()
                     ),
                     // This node advertises the same address as the leader. If this node were elected, its followers

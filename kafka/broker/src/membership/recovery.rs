@@ -182,7 +182,7 @@ impl Membership {
             } else if new.refused.insert(node) {
                 tracing::error!(
                     "node {node} has newer metadata than the recovered quorum, so it cannot join. Repeat the recovery to use that \
-                     metadata, or give it up with `ringlog cluster recover --finish --yes`"
+                     metadata, or discard it with `ringlog cluster recover --finish --yes`"
                 );
             }
         }

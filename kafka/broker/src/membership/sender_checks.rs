@@ -8,7 +8,7 @@
 //! | has a log of another [origin](crate::cluster::provenance::LogOrigin) | It is rejected, and keeps its log |
 //! | knows of committed records that this leader lacks | It is rejected, and keeps its log |
 //! | knows of committed records that this voter lacks | [No vote without them](raft::Quorum::learn_committed) |
-//! | is a rejected [duplicate](crate::controller::duplicates) | It can fetch, but gets no vote and does not count towards a majority |
+//! | is a rejected [duplicate](crate::controller::duplicates) | It gets no vote; its fetches acknowledge nothing |
 //! | may be a duplicate | It cannot change the voter's address yet |
 //!
 //! (*) That happens when a voter restarts with an empty disk and formats it. The check applies only if this node has

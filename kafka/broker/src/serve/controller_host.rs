@@ -416,7 +416,7 @@ impl<S: Storage> Broker<S> {
             return k58_envelope::respond(self, origin, &envelope, Err(ErrorCode::NotController));
         }
         if let Err(code) = result {
-            response.fail(&Rejection::new(code, "The change could not be recorded, or not in time"));
+            response.fail(&Rejection::new(code, "The metadata change failed to commit, or timed out"));
         }
         self.respond(origin, &header, |writer, version| response.encode(writer, version));
     }

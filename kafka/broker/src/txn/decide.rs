@@ -35,7 +35,7 @@ pub(super) enum Decision {
 
 /// `txn` is the id's newest state, or `None` for an unknown id.
 pub(super) fn decide(txn: Option<&Transaction>, request: &TxnRequest, context: &mut DecisionContext<'_>) -> Decision {
-    assert!(txn.is_none_or(|it| !it.state.is_prepared()), "a request never changes a decided transaction");
+    assert!(txn.is_none_or(|it| !it.state.is_prepared()), "a request never changes a prepared transaction");
     let decided = match (request, txn) {
         (&TxnRequest::Init { timeout_ms, current }, _) => init_producer_id(txn, timeout_ms, current, context),
         (_, None) => Err(ErrorCode::InvalidProducerIdMapping),

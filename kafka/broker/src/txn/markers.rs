@@ -51,7 +51,11 @@ impl TxnCoordinator {
         // Return if CompleteCommit or CompleteAbort is already being written.
         let Some(entry) = self.entries.get_mut(id).filter(|entry| !entry.is_writing()) else { return };
         let (Some(prepared), Some(progress)) = (&entry.durable_state, &mut entry.pending_markers) else { return };
-        assert!(prepared.state.is_prepared(), "markers are sent only for a durable decision, not {:?}", prepared.state);
+        assert!(
+            prepared.state.is_prepared(),
+            "markers are sent only for a durable prepare record, not {:?}",
+            prepared.state
+        );
         if progress.unacknowledged.is_empty() {
             // No response waits for the CompleteCommit or CompleteAbort record: if it is lost, the next coordinator
             // only sends the markers again. So its write is deferred, and the requests that wait for this transaction

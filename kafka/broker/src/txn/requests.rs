@@ -125,7 +125,7 @@ impl TxnCoordinator {
                 );
                 let added = next.partitions.len().saturating_sub(txn.map_or(0, |txn| txn.partitions.len()));
                 if !self.has_room_for_partitions(added) {
-                    let consequence = "a transaction waits to add partitions";
+                    let consequence = "a transaction cannot add partitions until memory is free";
                     self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, consequence);
                     let refusal = Err(ErrorCode::CoordinatorNotAvailable);
                     return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, refusal));

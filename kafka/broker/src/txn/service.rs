@@ -141,7 +141,7 @@ impl Transactions {
         let outstanding = markers.partitions.len();
         assert!(outstanding > 0, "an empty set of markers would never complete");
         let earlier = self.local_markers.insert(request_id, (markers, outstanding));
-        assert!(earlier.is_none(), "each send of markers has its own request id");
+        assert!(earlier.is_none(), "each set of markers in flight has its own request id");
     }
 
     /// Handles a marker's result from a partition of this broker. Returns false if this shard's coordinator did not

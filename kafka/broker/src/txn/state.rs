@@ -77,7 +77,7 @@ impl Transaction {
 
     /// The state that follows a prepared one, once every partition has its marker.
     pub(super) fn completed(&self, now_ms: i64) -> Transaction {
-        assert!(self.state.is_prepared(), "only a decided transaction completes, not {:?}", self.state);
+        assert!(self.state.is_prepared(), "only a prepared transaction completes, not {:?}", self.state);
         let (producer_id, epoch) = self.next_producer();
         let is_new = producer_id != self.producer_id;
         Transaction {

@@ -46,7 +46,7 @@ const UNCOMMITTED: VoterChangeError =
     VoterChangeError(ErrorCode::RequestTimedOut, "the change is in the log, and not committed yet");
 const DUPLICATE_NODE_ID: VoterChangeError = VoterChangeError(
     ErrorCode::RequestTimedOut,
-    "two nodes with this id are running; stop the one that is not to vote",
+    "two nodes with this id are running; stop the one that should not be a voter",
 );
 const EMPTY_MAJORITY: VoterChangeError = VoterChangeError(
     ErrorCode::RequestTimedOut,
@@ -55,10 +55,12 @@ const EMPTY_MAJORITY: VoterChangeError = VoterChangeError(
 const STATIC_VOTERS: VoterChangeError =
     VoterChangeError(ErrorCode::UnsupportedVersion, "voters cannot change while kraft.version is 0");
 const NO_KEY: VoterChangeError = VoterChangeError(ErrorCode::InvalidRequest, "a voter needs an id and a directory id");
-const NO_LISTENER: VoterChangeError =
-    VoterChangeError(ErrorCode::InvalidRequest, "the voter has no valid listener of the leader's name");
+const NO_LISTENER: VoterChangeError = VoterChangeError(
+    ErrorCode::InvalidRequest,
+    "the voter has no valid endpoint for the leader's controller listener name",
+);
 const UNSUPPORTED_KRAFT_VERSION: VoterChangeError =
-    VoterChangeError(ErrorCode::InvalidRequest, "the voter does not have the quorum's kraft.version");
+    VoterChangeError(ErrorCode::InvalidRequest, "the voter does not support the quorum's kraft.version");
 const TOO_MANY: VoterChangeError =
     VoterChangeError(ErrorCode::InvalidRequest, "the quorum has the maximum number of voters");
 const DUPLICATE: VoterChangeError =

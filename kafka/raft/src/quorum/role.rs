@@ -192,8 +192,11 @@ impl Quorum {
         // Raft's election safety: an epoch has at most one leader, a replica votes once in it, and epochs only
         // increase.
         if state.epoch == old.epoch {
-            assert!(old.leader_id.is_none() || old.leader_id == state.leader_id, "a second leader: {old:?}, {state:?}");
-            assert!(old.voted.is_none() || old.voted == state.voted, "a second vote: {old:?}, {state:?}");
+            assert!(
+                old.leader_id.is_none() || old.leader_id == state.leader_id,
+                "two leaders in one epoch: {old:?}, {state:?}"
+            );
+            assert!(old.voted.is_none() || old.voted == state.voted, "two votes in one epoch: {old:?}, {state:?}");
         } else {
             assert!(state.epoch > old.epoch, "the epoch decreases: {old:?}, {state:?}");
             self.leader_endpoints = Endpoints::default();

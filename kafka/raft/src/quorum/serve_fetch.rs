@@ -94,7 +94,7 @@ impl Quorum {
     }
 
     fn accept_fetch(&mut self, fetch: Fetch) {
-        let Role::Leader(leader) = &mut self.role else { unreachable!("the caller has checked") };
+        let Role::Leader(leader) = &mut self.role else { unreachable!("only the leader accepts a fetch") };
 
         // Every fetch counts for check quorum, even one from a replica whose log has diverged.
         let progress = leader.replicas.on_fetch(self.clock.now, fetch.replica, self.log.voters());

@@ -27,7 +27,7 @@ impl ClassicGroup {
 
     /// Starts the join phase. Members learn of it from their next heartbeat, and rejoin.
     pub(crate) fn prepare_rebalance(&mut self, cx: &mut GroupContext, reason: &str) {
-        assert!(!self.is_preparing(), "a rebalance begins once");
+        assert!(!self.is_preparing(), "the group is already in PreparingRebalance");
         tracing::info!(group = %self.id, generation = self.generation, from = self.state_name(), reason, "Preparing to rebalance group");
 
         // The assignment of this generation will never be delivered, so the members that wait for it must rejoin.
@@ -102,7 +102,7 @@ impl ClassicGroup {
         } else {
             // Only static members that have not rejoined are left. The join phase is extended, because the next
             // generation needs a leader that has joined and can compute the assignment.
-            tracing::warn!(group = %self.id, "no member rejoined; waiting once more");
+            tracing::warn!(group = %self.id, "no member has rejoined, so the join phase is extended");
             cx.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout_ms().max(REJOIN_WAIT_MS_MIN));
         }
     }

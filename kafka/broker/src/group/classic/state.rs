@@ -144,7 +144,7 @@ impl ClassicGroup {
         }
         if let Some(instance) = &member.instance {
             let old = self.static_members.insert(instance.clone(), id.clone());
-            assert!(old.is_none(), "an instance has one member");
+            assert!(old.is_none(), "a group.instance.id belongs to at most one member");
         }
         self.pending_members.remove(&id);
         self.leader.get_or_insert_with(|| id.clone());

@@ -46,7 +46,7 @@ impl ConsumerGroup {
     pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.epoch = self.epoch.saturating_add(1);
         step.records.push(records::group_epoch(step.group, self));
-        tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was raised");
+        tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was bumped");
     }
 
     /// Computes the target assignment if the group epoch is ahead of the assignment epoch. Within

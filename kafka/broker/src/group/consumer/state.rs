@@ -135,7 +135,7 @@ impl ConsumerGroup {
             let has_injected_bugs = cfg!(planted);
             assert!(
                 other.is_none() || has_injected_bugs,
-                "partition {} of {} has one holder",
+                "partition {} of {} must have only one owner",
                 partition.1,
                 partition.0
             );

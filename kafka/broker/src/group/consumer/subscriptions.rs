@@ -88,7 +88,7 @@ impl ConsumerGroup {
     fn match_one(&mut self, step: &mut Step<'_>, text: &Arc<str>) {
         let Ok(pattern) = Pattern::new(text) else {
             // Heartbeats are validated, but a log that Kafka wrote may have an expression that is not supported here.
-            tracing::warn!(group = %step.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
+            tracing::warn!(group = %step.group, pattern = &**text, "unsupported regex; its earlier matches are kept");
             return;
         };
         let Some(topics) = matching_topics(&step.cx.image, &pattern, self.principal.as_deref()) else { return };

@@ -77,7 +77,7 @@ impl PersistenceState {
     ) -> Result<(), ErrorCode> {
         match result {
             Err(error) => {
-                tracing::warn!(%group, ?error, "a change of a group was not stored");
+                tracing::warn!(%group, ?error, "the append of a group's records failed");
                 self.needs_snapshot = true;
                 // MESSAGE_TOO_LARGE does not fail the appends behind it. The oversized record recurs in every snapshot,
                 // so the responses to all members would otherwise fail until the member with that record has left.

@@ -1,17 +1,19 @@
 //! Detects whether a broker that reaches the controller is partitioned from the other brokers, in either direction.
 //!
-//! The unfenced brokers form a ring by id, and each probes its two neighbours. A response says whether the neighbour's own probes
-//! of this broker fail. One broken link does not show which end is at fault, so a broker is cut off only if both are broken.
+//! The unfenced brokers form a ring by id, and each broker probes its two neighbours in the ring with ApiVersions
+//! requests. A response says whether the neighbour's own probes of this broker fail. One broken connection does not
+//! show which end is at fault, so a broker counts as isolated only if the connections with both neighbours are broken.
 
 use crate::io::Timer;
 
-/// Makes an ApiVersions request a probe. Its software version is the sender's id, and the response's `Ringlog` field is 1 if the
-/// sender cannot be reached.
+/// The client software name that marks an ApiVersions request as a probe. The request's software version is the
+/// sender's node id. The response's `Ringlog` field is 1 if the receiver's own probes of the sender fail.
 pub(crate) const CLIENT_SOFTWARE_NAME: &str = "ringlog-probe";
 
 /// Milliseconds from the end of a probe to the next.
 const INTERVAL_MS: u64 = 1_000;
-/// A single failure may be this process's own stall.
+/// The consecutive failed probes after which a neighbour can count as unreachable. A single failure may only mean that
+/// this process was paused.
 const FAILURES_MIN: u32 = 2;
 
 /// A broker's id and epoch.
@@ -30,11 +32,12 @@ struct Neighbour {
     reached_ms: u64,
     failures: u32,
     is_unreachable: bool,
-    cannot_reach_us: bool,
+    cannot_reach_this_broker: bool,
 }
 
 impl Neighbours {
-    /// `ring` is ascending. Returns whether a neighbour was dropped.
+    /// Chooses this broker's two neighbours from `ring`, which is sorted by id. Returns whether a former neighbour was
+    /// dropped.
     pub(crate) fn follow(&mut self, me: i32, ring: &[Peer], now_ms: u64) -> bool {
         let at = ring.iter().position(|(id, _)| *id == me).filter(|_| ring.len() >= 3);
         let peers =
@@ -60,12 +63,15 @@ impl Neighbours {
         Some(neighbour.peer)
     }
 
-    /// `response` is whether the peer cannot reach this broker. Without one for `timeout_ms`, the peer is unreachable.
+    /// Records the result of a probe. `response` is `None` if the probe failed, and otherwise says whether the peer
+    /// fails to reach this broker. A peer that has not responded for `timeout_ms` is unreachable.
     pub(crate) fn probed(&mut self, peer: Peer, response: Option<bool>, timeout_ms: u64, now_ms: u64) {
         let Some(it) = self.0.iter_mut().find(|it| it.peer == peer) else { return };
         it.due_ms = now_ms + INTERVAL_MS;
         match response {
-            Some(cannot_reach_us) => (it.cannot_reach_us, it.failures, it.reached_ms) = (cannot_reach_us, 0, now_ms),
+            Some(cannot_reach_this_broker) => {
+                (it.cannot_reach_this_broker, it.failures, it.reached_ms) = (cannot_reach_this_broker, 0, now_ms)
+            }
             None => it.failures = it.failures.saturating_add(1),
         }
         it.is_unreachable = it.failures >= FAILURES_MIN && now_ms >= it.reached_ms.saturating_add(timeout_ms);
@@ -76,7 +82,7 @@ impl Neighbours {
     }
 
     pub(crate) fn has_unreachable_peers(&self) -> bool {
-        !self.0.is_empty() && self.0.iter().all(|it| it.is_unreachable || it.cannot_reach_us)
+        !self.0.is_empty() && self.0.iter().all(|it| it.is_unreachable || it.cannot_reach_this_broker)
     }
 }
 
@@ -97,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_is_cut_off_when_both_links_stay_broken() {
+    fn a_broker_is_isolated_when_both_neighbours_stay_unreachable() {
         assert!(has_unreachable_peers(3, 5, |_| None));
         assert!(has_unreachable_peers(5, 1, |id| Some([2, 5].contains(&id))));
         assert!(!has_unreachable_peers(3, 4, |_| None));

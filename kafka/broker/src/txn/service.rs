@@ -1,11 +1,11 @@
 //! Connects the transaction coordinator to its shard: checks against the metadata, the routing of markers, and the
 //! [`Coordinator`] interface.
 //!
-//! After taking a partition of `__transaction_state` over from a running Kafka broker, the coordinator returns
-//! `COORDINATOR_LOAD_IN_PROGRESS` to AddPartitionsToTxn and AddOffsetsToTxn for 1 s. Otherwise that broker, whose
-//! metadata may be stale, could still act as the coordinator and fail the producer's EndTxn with `INVALID_TXN_STATE`.
-//! When the coordinator moves from one Kafka broker to another, EndTxn can still fail with that error, as in any Kafka
-//! cluster, and that transaction does not commit.
+//! During a migration from Kafka, after taking a partition of `__transaction_state` over from a running Kafka broker,
+//! the coordinator returns `COORDINATOR_LOAD_IN_PROGRESS` to AddPartitionsToTxn and AddOffsetsToTxn for 1 s. Otherwise
+//! that broker, whose metadata may be stale, could still act as the coordinator and fail the producer's EndTxn with
+//! `INVALID_TXN_STATE`. When the coordinator moves from one Kafka broker to another, EndTxn can still fail with that
+//! error, as in any Kafka cluster, and that transaction does not commit.
 
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::TAKEOVER_GRACE_MS;
@@ -141,7 +141,7 @@ impl Transactions {
         let outstanding = markers.partitions.len();
         assert!(outstanding > 0, "an empty set of markers would never complete");
         let earlier = self.local_markers.insert(request_id, (markers, outstanding));
-        assert!(earlier.is_none(), "each send of markers has its own request id");
+        assert!(earlier.is_none(), "each set of markers in flight has its own request id");
     }
 
     /// Handles a marker's result from a partition of this broker. Returns false if this shard's coordinator did not

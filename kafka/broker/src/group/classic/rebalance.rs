@@ -27,7 +27,7 @@ impl ClassicGroup {
 
     /// Starts the join phase. Members learn of it from their next heartbeat, and rejoin.
     pub(crate) fn prepare_rebalance(&mut self, cx: &mut GroupContext, reason: &str) {
-        assert!(!self.is_preparing(), "a rebalance begins once");
+        assert!(!self.is_preparing(), "the group is already in PreparingRebalance");
         tracing::info!(group = %self.id, generation = self.generation, from = self.state_name(), reason, "Preparing to rebalance group");
 
         // The assignment of this generation will never be delivered, so the members that wait for it must rejoin.
@@ -102,7 +102,7 @@ impl ClassicGroup {
         } else {
             // Only static members that have not rejoined are left. The join phase is extended, because the next
             // generation needs a leader that has joined and can compute the assignment.
-            tracing::warn!(group = %self.id, "no member rejoined; waiting once more");
+            tracing::warn!(group = %self.id, "no member has rejoined, so the join phase is extended");
             cx.set_timer(Timer::Join(self.id.clone()), self.rebalance_timeout_ms().max(REJOIN_WAIT_MS_MIN));
         }
     }
@@ -125,7 +125,8 @@ impl ClassicGroup {
         self.generation = self.generation.checked_add(1).unwrap_or(1);
     }
 
-    /// Starts a generation without members. It is stored, so that a reload does not bring the old members back.
+    /// Starts a generation without members. The empty group is stored, so that a reload does not bring the old members
+    /// back.
     fn become_empty(&mut self, cx: &mut GroupContext) {
         assert!(self.members.is_empty(), "an Empty group has no members");
         assert!(self.leader.is_none(), "a group without members has no leader");
@@ -174,7 +175,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The JoinGroup response for a member of the current generation. Only the leader's lists the members.
+    /// The JoinGroup response for a member of the current generation. Only the leader's response lists the members.
     pub(crate) fn join_reply(&self, id: &MemberId) -> JoinReply {
         JoinReply {
             error: ErrorCode::None,
@@ -184,12 +185,12 @@ impl ClassicGroup {
             leader: self.leader.as_ref().map(ToString::to_string).unwrap_or_default(),
             skip_assignment: false,
             member: id.to_string(),
-            members: if self.is_leader(id) { self.joined_members() } else { Vec::new() },
+            members: if self.is_leader(id) { self.members_for_leader() } else { Vec::new() },
         }
     }
 
     /// All members, with their metadata for the selected protocol.
-    pub(crate) fn joined_members(&self) -> Vec<JoinedMember> {
+    pub(crate) fn members_for_leader(&self) -> Vec<JoinedMember> {
         let protocol: &str = self.protocol().map_or("", |p| p);
         let joined = |(id, m): (&MemberId, &Member)| JoinedMember {
             member: id.clone(),
@@ -222,8 +223,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Tears the group down for a conversion or an unload. Waiting requests fail with `error`, so their members rejoin
-    /// and find the converted group or the new coordinator.
+    /// Cancels the group's timers and drops its members, when it is converted to a consumer group or its partition is
+    /// unloaded. Waiting requests fail with `error`, so their members rejoin and find the converted group or the new
+    /// coordinator.
     pub(crate) fn tear_down(&mut self, cx: &mut GroupContext, error: ErrorCode) {
         for timer in [Timer::Join(self.id.clone()), Timer::Sync(self.id.clone())] {
             cx.timers.cancel(timer);

@@ -47,7 +47,8 @@ impl Pattern {
         let compile = |translated: &str| compile(translated, text.len());
         let text = re2::translate(text, alphabet);
 
-        // Compile it alone first, because inside the parentheses below, `a)(b` would be balanced.
+        // Compile the pattern alone first, because inside the parentheses that are added below, the invalid `a)(b`
+        // would be balanced.
         compile(&text)?;
 
         // With `(?x)` the pattern may end in a comment, which would swallow the closing parenthesis.
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_re2_does_not_know_is_refused() {
+    fn syntax_that_re2_lacks_is_rejected() {
         for bad in ["(", "a)(b", "[", "*a", r"(a)\1", "(?=a)b", "(?<!a)b", "a{2,1}", r"\8"] {
             assert!(matches!(Pattern::new(bad), Err(BadPattern::Syntax { .. })), "{bad}");
         }

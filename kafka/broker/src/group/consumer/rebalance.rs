@@ -1,6 +1,6 @@
 //! The three steps of a rebalance, which run on every heartbeat: bump the group epoch if something has changed, compute
-//! the target assignment if the group epoch is ahead of it, and reconcile the member with its target. The first two do
-//! their work once per change, and not once per heartbeat.
+//! the target assignment if the group epoch is ahead of the assignment epoch, and reconcile the member with its target.
+//! The first two do their work once per change, and not once per heartbeat.
 
 use super::assignor::{Assignor, Spec, SpecMember};
 use super::member::ConsumerMember;
@@ -46,11 +46,12 @@ impl ConsumerGroup {
     pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
         self.epoch = self.epoch.saturating_add(1);
         step.records.push(records::group_epoch(step.group, self));
-        tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was raised");
+        tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was bumped");
     }
 
-    /// Computes the target assignment if the group epoch is ahead of it. Within `consumer.assignment.interval.ms` of
-    /// the previous assignment it sets a timer instead, so that several changes share one assignment (KIP-1263).
+    /// Computes the target assignment if the group epoch is ahead of the assignment epoch. Within
+    /// `consumer.assignment.interval.ms` of the previous assignment, this function sets a timer instead, so that
+    /// several changes share one assignment (KIP-1263).
     pub(super) fn assign_if_due(&mut self, step: &mut Step<'_>) {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
@@ -138,11 +139,11 @@ impl ConsumerGroup {
 
         // A member that cannot move towards its target yet must still revoke the topics that it no longer subscribes
         // to.
-        let may_have_unsubscribed = is_stale || member.state == MemberState::Unrevoked;
+        let may_have_unsubscribed = is_stale || member.state == MemberState::UnrevokedPartitions;
         let next =
             next.or_else(|| may_have_unsubscribed.then(|| reconcile::unsubscribe(member, owned, is_unsubscribed))?);
         let Some(next) = next else { return false };
-        if next.state == MemberState::Unreleased {
+        if next.state == MemberState::UnreleasedPartitions {
             marks::reached!("broker: a member waited for another to revoke partitions");
         }
         let is_classic = member.is_classic();
@@ -165,8 +166,8 @@ impl ConsumerGroup {
         let timer = Timer::Rebalance(step.group.clone(), id.clone());
         match next.state {
             _ if is_classic => {}
-            MemberState::Unrevoked => step.cx.set_timer(timer, rebalance_ms),
-            MemberState::Stable | MemberState::Unreleased => step.cx.timers.cancel(timer),
+            MemberState::UnrevokedPartitions => step.cx.set_timer(timer, rebalance_ms),
+            MemberState::Stable | MemberState::UnreleasedPartitions => step.cx.timers.cancel(timer),
         }
         assignment_changed
     }

@@ -52,7 +52,8 @@ impl Replay for ConsumerGroup {
 
     /// Completes the load: restores the invariants, and restarts the sessions and rebalance timeouts.
     fn finish_replay(&mut self, cx: &mut GroupContext, group: &GroupId) {
-        // The log may have only part of a change, so drop whatever refers to no member.
+        // The log may have only some batches of an update, so drop the targets and regular expressions that belong to
+        // no member.
         self.targets.retain(|id, _| self.members.contains_key(id));
         let has = |text: &Arc<str>| self.members.values().any(|member| member.metadata.pattern() == Some(text));
         self.patterns.retain(|text, _| has(text));
@@ -61,11 +62,12 @@ impl Replay for ConsumerGroup {
         }
         self.assignment_epoch = self.assignment_epoch.min(self.epoch);
 
-        // Topics may have changed while the group had no coordinator. This makes the first heartbeat check them.
+        // Topics may have changed while the group had no coordinator. This value matches no `topics_version`, so the
+        // first heartbeat checks the topics again.
         self.checked_topics_version = u64::MAX;
         for (id, member) in &self.members {
             self.restart_session(cx, group, id);
-            if member.state == MemberState::Unrevoked && !member.is_classic() {
+            if member.state == MemberState::UnrevokedPartitions && !member.is_classic() {
                 let timer = Timer::Rebalance(group.clone(), id.clone());
                 cx.set_timer(timer, timeout_ms(member.metadata.rebalance_timeout_ms));
             }
@@ -75,8 +77,8 @@ impl Replay for ConsumerGroup {
 
 impl ConsumerGroup {
     fn replay_current(&mut self, id: &MemberId, value: &ConsumerGroupCurrentMemberAssignmentValue) {
-        let assigned = records::decode_held(&value.assigned_partitions, value.member_epoch);
-        let revoking = records::decode_held(&value.partitions_pending_revocation, value.member_epoch);
+        let assigned = records::decode_partitions_with_epochs(&value.assigned_partitions, value.member_epoch);
+        let revoking = records::decode_partitions_with_epochs(&value.partitions_pending_revocation, value.member_epoch);
         self.set_assignment(id, PartitionSet::new(), PartitionSet::new());
         for &(partition, since) in assigned.iter().chain(&revoking) {
             self.replay_owner(id, partition, since);

@@ -2,8 +2,8 @@
 //! response waits until those records and all earlier ones of the group are durable, so a client never sees state that
 //! a restart could lose. The exception is a single record that exceeds the maximum batch size, which is never stored.
 //!
-//! A failed append is not rolled back in memory: the members saw nothing of it, and retry. Instead, the group's next
-//! update writes a snapshot, which here means all records of the group.
+//! A failed append is not rolled back in memory: the members get an error in place of the new state, and retry.
+//! Instead, the group's next update writes a snapshot, which here means all records of the group.
 
 use super::{ModernGroup, Step};
 use crate::group::classic::join::JoinReply;
@@ -51,12 +51,13 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
 /// Tracks how far the log has caught up with a group's state in memory.
 #[derive(Debug, Default)]
 pub(crate) struct PersistenceState {
-    /// An append has failed, so the group's next update writes all of its records again.
+    /// An append has failed, so the group's next update writes a snapshot: all of the group's records.
     needs_snapshot: bool,
     /// Removed members whose tombstones are not known to be durable.
     removed_members: BTreeSet<MemberId>,
     last_append: Option<AppendToken>,
-    /// The error of the latest failed append, and the last append that was in flight then.
+    /// The error of the latest failed append, and the group's newest append at the time of that failure. The responses
+    /// of all appends up to that one get the error.
     failed_through: Option<(ErrorCode, AppendToken)>,
 }
 
@@ -76,10 +77,10 @@ impl PersistenceState {
     ) -> Result<(), ErrorCode> {
         match result {
             Err(error) => {
-                tracing::warn!(%group, ?error, "a change of a group was not stored");
+                tracing::warn!(%group, ?error, "the append of a group's records failed");
                 self.needs_snapshot = true;
                 // MESSAGE_TOO_LARGE does not fail the appends behind it. The oversized record recurs in every snapshot,
-                // so every member's responses would fail for as long as the record's member stays.
+                // so the responses to all members would otherwise fail until the member with that record has left.
                 if error != ErrorCode::MessageTooLarge {
                     self.failed_through = self.last_append.map(|last| (error, last));
                 }
@@ -97,7 +98,7 @@ impl PersistenceState {
 impl dyn ModernGroup {
     /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such
     /// members.
-    fn missed_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
+    fn removed_member_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
         let removed_members = self.persistence().removed_members.clone();
         removed_members
             .iter()
@@ -108,7 +109,8 @@ impl dyn ModernGroup {
 
     /// All tombstones that are needed to delete or convert the group.
     pub(crate) fn all_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let mut records = if self.persistence().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
+        let mut records =
+            if self.persistence().needs_snapshot { self.removed_member_tombstones(group) } else { Vec::new() };
         records.extend(self.tombstones(group));
         records
     }
@@ -152,7 +154,7 @@ impl Group {
         // They replace the records of this update, except for its tombstones, which are still needed.
         if std::mem::take(&mut state.persistence().needs_snapshot) {
             records.retain(|record| record.value.is_none());
-            records.extend(state.missed_tombstones(&self.id));
+            records.extend(state.removed_member_tombstones(&self.id));
             records.extend(state.snapshot(&self.id));
         }
         let last = state.persistence().last_append;

@@ -81,7 +81,7 @@ impl<'a> Access<'a> {
     /// Whether the response would report as absent an ACL or a credential that is only not loaded yet. That can happen on
     /// a controller listener, which opens first. It serves super users meanwhile, since they form the quorum.
     pub(crate) fn awaits_metadata(&self) -> bool {
-        if !self.client.is_at_controller || self.image.cluster_id().is_some() {
+        if !self.client.is_on_controller_listener || self.image.cluster_id().is_some() {
             return false;
         }
         match self.key {

@@ -36,7 +36,7 @@
 //! | data loss epoch | The leader epoch in which a log was last salvaged |
 //! | observer | A leader in a follower region, which itself fetches from the other region (`region/observer.rs`) |
 //! | generation | The high bits of a leader epoch. They keep the epochs of two regions apart (`metadata/region.rs`) |
-//! | failover abort, revocation | A region failover's abort marker, even for a committed transaction (`region/revocation.rs`) |
+//! | rollback marker | Also *failover abort* or *revocation*: a region failover's abort marker, even for a committed transaction (`region/rollback_marker.rs`) |
 //!
 //! `marks::injected_bug!` is false in a normal build. The simulator enables it, to check that it finds that bug.
 

@@ -1,7 +1,7 @@
 //! The partitions' part of cross-region replication. `design/regions.md` describes the design.
 //!
 //! In a follower region, partitions are read-only, and each leader is an [`observer`] that replicates from the primary
-//! region. A failover [revokes](revocation) the transactions that were only partly replicated, and [`holdback`] keeps
+//! region. A failover [rolls back](rollback_marker) the transactions that were only partly replicated, and [`holdback`] keeps
 //! the records that it needs.
 
 mod holdback;

@@ -11,7 +11,7 @@
 //! - To *set aside* records is to move them to a `-stray` directory instead of deleting them.
 //! - A region's *generation* is the high bits of its leader epochs. A follower region's is one above its primary's, so the two never
 //!   write in the same epoch. It is unrelated to a consumer group's generation.
-//! - A *failover abort* (`region/revocation.rs`) is an abort marker with which a region failover undoes a transaction that was only
+//! - A *failover abort* (`region/rollback_marker.rs`) is an abort marker with which a region failover undoes a transaction that was only
 //!   partly replicated.
 
 mod append;

@@ -297,7 +297,7 @@ mod tests {
         assert_eq!(configs(kafka, Broker, "1")["log.retention.ms"], "6");
         assert_eq!(configs(kafka, Broker, "")["min.insync.replicas"], "1");
         assert_eq!(configs(kafka, Group, "g")["consumer.session.timeout.ms"], "50000");
-        assert_eq!((kafka.next_producer_id(), kafka.features().len(), log.is_understood()), (3000, 6, true));
+        assert_eq!((kafka.next_producer_id(), kafka.features().len(), log.supports_all_records()), (3000, 6, true));
     }
 
     #[test]

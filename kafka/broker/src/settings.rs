@@ -53,7 +53,8 @@ impl ListenerSettings {
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerSettings {
     pub node_id: i32,
-    /// Drawn anew at every start: makes ids that a former run gave out, such as fetch sessions, unlikely to fit this one.
+    /// Random at each start. It seeds generated ids, such as those of fetch sessions, so that an id from a previous
+    /// process is unlikely to be valid in this one.
     pub incarnation: u64,
     /// The cluster's id where the data folders name one already; else the first start draws one.
     pub cluster_id: Option<String>,

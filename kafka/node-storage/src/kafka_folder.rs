@@ -147,7 +147,7 @@ async fn read(io: &Io, files: &Files) -> Result<(MetadataImage, bool), String> {
     if kafka.next_offset() == 0 {
         return Err("it contains no complete batch".to_owned());
     }
-    Ok((kafka.image().clone(), left_bytes == 0 && kafka.is_understood()))
+    Ok((kafka.image().clone(), left_bytes == 0 && kafka.supports_all_records()))
 }
 
 /// Replays the files. Also returns the number of trailing bytes that are not a complete batch.

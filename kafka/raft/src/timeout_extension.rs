@@ -80,11 +80,11 @@ impl TimeoutExtension {
         let (ms, known_ms) =
             (ms.saturating_mul(2).min(EXTENSION_MS_MAX / DISK_OPS_PER_ELECTION), self.latency.at(now_ms));
 
-        // If the measurement is slow enough to explain an earlier long operation, such as a segment roll, the peers may
-        // still be executing that operation. The estimate then decays slowly, in the second branch.
         if ms >= known_ms || ms <= TOLERATED_DISK_LATENCY_MS.max(known_ms / SEGMENT_OP_LATENCY_FACTOR) {
             self.latency = Recent { ms: ms.max(known_ms / 2), recorded_ms: now_ms };
         } else if now_ms >= self.latency.recorded_ms + EXPIRY_MS / 2 {
+            // The flush was slow, though faster than the estimate. So the estimate probably came from a segment roll on a
+            // disk that is still slow, and peers may still be rolling theirs. Lower the estimate gradually.
             self.latency = Recent { ms: ms.max(known_ms * 3 / 4), recorded_ms: now_ms };
         }
     }

@@ -38,7 +38,7 @@ const SHUTDOWN_MS_MAX: u64 = 20_000;
 #[derive(Debug, Default)]
 pub(crate) struct BrokerLifecycle {
     pub(crate) incarnation: Uuid,
-    past: Predecessors,
+    predecessors: Predecessors,
     pub(crate) probe_files: ProbeFiles,
     /// The node has started without any record in its metadata log.
     was_empty: bool,
@@ -65,13 +65,13 @@ pub(crate) struct BrokerLifecycle {
 impl BrokerLifecycle {
     pub(crate) fn new(settings: &BrokerSettings, found: &FoundMetadata) -> BrokerLifecycle {
         let was_empty = found.log.is_empty() && found.snapshot.as_ref().is_none_or(|(id, _)| id.offset == 0);
-        let past = found.predecessors.clone();
-        BrokerLifecycle { incarnation: incarnation_id(settings), past, was_empty, ..BrokerLifecycle::default() }
+        let predecessors = found.predecessors.clone();
+        BrokerLifecycle { incarnation: incarnation_id(settings), predecessors, was_empty, ..BrokerLifecycle::default() }
     }
 
     /// The incarnation id of this process, then those of the earlier ones in its log directories.
     pub(crate) fn incarnation_ids(&self) -> impl Iterator<Item = Uuid> {
-        std::iter::once(self.incarnation).chain(self.past.incarnations.iter().copied())
+        std::iter::once(self.incarnation).chain(self.predecessors.incarnations.iter().copied())
     }
 
     /// Looks for this process's registration in the committed metadata. An error is fatal to the broker.
@@ -144,9 +144,9 @@ impl BrokerLifecycle {
         // records. One topic that does not flush then need not remove all of this broker's replicas from the eligible
         // leader replicas.
         let previous = if always_compares_logs(image, voters) {
-            self.past.last_epoch(image, &cluster.directory_ids)
+            self.predecessors.last_epoch(image, &cluster.directory_ids)
         } else {
-            self.past.vouches_for(image, &cluster.directory_ids)
+            self.predecessors.last_epoch_if_no_data_lost(image, &cluster.directory_ids)
         };
         // A failed log directory is removed from the registration. So a directory that the registration does not list
         // may be the empty replacement of that disk, and the broker may have lost records.
@@ -186,15 +186,15 @@ impl BrokerLifecycle {
         // Migrating this node back to Kafka removes the probe files, so their absence does not indicate an old copy.
         // That migration leaves the last broker epoch in Kafka's clean shutdown file, or -1 if the epoch was not known.
         let last_epoch = image.broker(broker_id).map(|last| last.broker_epoch);
-        let generations = match self.past.kafka_epoch {
+        let generations = match self.predecessors.kafka_epoch {
             Some(epoch) if epoch == -1 || Some(epoch) == last_epoch => {
-                self.probe_files.found_after_first(&cluster.directory_ids)
+                self.probe_files.startup_generations_except_initial(&cluster.directory_ids)
             }
-            _ => self.probe_files.found(&cluster.directory_ids),
+            _ => self.probe_files.startup_generations(&cluster.directory_ids),
         };
         let history = History {
             is_outdated: self.is_outdated(image, cluster),
-            incarnations: self.past.incarnations.clone(),
+            incarnations: self.predecessors.incarnations.clone(),
             generations,
         };
         let encode = move |writer: &mut protocol::Writer, version| history.encode(&request, writer, version);
@@ -208,18 +208,18 @@ impl BrokerLifecycle {
         let Some(last) = image.broker(settings.node_id).filter(|it| image.is_ringlog(it.broker_id)) else {
             return false;
         };
-        if last.log_dirs.iter().any(|id| !ids.contains(id)) || self.past.last_epoch(image, ids).is_some() {
+        if last.log_dirs.iter().any(|id| !ids.contains(id)) || self.predecessors.last_epoch(image, ids).is_some() {
             return false;
         }
 
         // Only the metadata log's directory stores the incarnation ids. If that disk alone was replaced or restored,
         // the other directories may still be current, which their probe files show.
-        let found = self.probe_files.found(ids);
-        let is_current = |id: &Uuid| found.0.get(id).is_some_and(|it| it.broker_epoch == last.broker_epoch);
+        let generations = self.probe_files.startup_generations(ids);
+        let is_current = |id: &Uuid| generations.0.get(id).is_some_and(|it| it.broker_epoch == last.broker_epoch);
         if !last.log_dirs.is_empty() && last.log_dirs.iter().all(is_current) {
             return false;
         }
-        let has_other_incarnations = !self.past.incarnations.is_empty();
+        let has_other_incarnations = !self.predecessors.incarnations.is_empty();
         if ids.get(cluster.metadata_directory).is_some_and(|id| last.log_dirs.contains(id)) {
             has_other_incarnations || self.was_empty
         } else {

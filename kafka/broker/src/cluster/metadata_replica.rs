@@ -205,7 +205,9 @@ impl MetadataReplica {
         // Fall back to replaying the records if the features or the deleted topics differ: only a replay reacts to a
         // lowered feature level, and only this replica's image forgets the ids of deleted topics.
         let own = self.image();
-        if !self.replay.is_understood() || (own.features(), own.deleted()) != (planned.features(), planned.deleted()) {
+        if !self.replay.supports_all_records()
+            || (own.features(), own.deleted()) != (planned.features(), planned.deleted())
+        {
             return Ok(());
         }
         if cfg!(debug_assertions) {
@@ -228,7 +230,7 @@ impl MetadataReplica {
     }
 
     fn on_records_applied(&mut self, now: Now) -> Result<(), ReplayError> {
-        self.replay.check_known()?;
+        self.replay.check_no_unknown_records()?;
         self.quorum.handle_applied(now.into(), self.replay.next_offset());
         Ok(())
     }
@@ -242,7 +244,7 @@ impl MetadataReplica {
     pub(crate) fn take_snapshot(&mut self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let bytes_between = self.bytes_between_snapshots.unwrap_or(self.snapshot.1.max(SNAPSHOT_EVERY_BYTES));
         let is_due = self.bytes_since_snapshot >= bytes_between;
-        if !(is_due || self.is_snapshot_forced) || self.is_in_transaction() || !self.replay.is_understood() {
+        if !(is_due || self.is_snapshot_forced) || self.is_in_transaction() || !self.replay.supports_all_records() {
             return None;
         }
         let end_offset = self.image().end_offset();
@@ -291,7 +293,7 @@ impl MetadataReplica {
     pub(crate) fn last_snapshot(&self) -> Option<(OffsetAndEpoch, Vec<u8>)> {
         let (id, _) =
             self.quorum.snapshot_header(self.image().end_offset(), 0).filter(|_| !self.is_in_transaction())?;
-        (id > self.snapshot.0 && self.replay.is_understood()).then(|| (id, self.encode(self.image())))
+        (id > self.snapshot.0 && self.replay.supports_all_records()).then(|| (id, self.encode(self.image())))
     }
 
     /// A snapshot of the metadata at the end of the log, committed or not.

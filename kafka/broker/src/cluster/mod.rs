@@ -120,7 +120,7 @@ pub struct Predecessors {
 impl Predecessors {
     /// The epoch of this broker's registration in `image`, if the log directories with these ids still have every
     /// record that the broker acknowledged. It is the registration's `PreviousBrokerEpoch` (KIP-966).
-    pub fn vouches_for(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Option<i64> {
+    pub fn last_epoch_if_no_data_lost(&self, image: &MetadataImage, directory_ids: &[Uuid]) -> Option<i64> {
         let id = image.settings().node_id;
         // Logs that flush before they acknowledge lose nothing in a crash, so unlike Kafka this needs no clean
         // shutdown.

@@ -60,13 +60,13 @@ impl ProbeFiles {
     }
 
     /// The generations that were read at startup, for BrokerRegistration. `ids` are the ids of the log directories.
-    pub(crate) fn found(&self, ids: &[Uuid]) -> Generations {
+    pub(crate) fn startup_generations(&self, ids: &[Uuid]) -> Generations {
         Generations(ids.iter().zip(&self.0).filter_map(|(id, file)| Some((*id, file.found?))).collect_map())
     }
 
-    /// As [`ProbeFiles::found`], without the directories that have no generation yet.
-    pub(crate) fn found_after_first(&self, ids: &[Uuid]) -> Generations {
-        let mut found = self.found(ids);
+    /// As [`ProbeFiles::startup_generations`], without the directories that have no generation yet.
+    pub(crate) fn startup_generations_except_initial(&self, ids: &[Uuid]) -> Generations {
+        let mut found = self.startup_generations(ids);
         found.0.retain(|_, generation| *generation != FIRST);
         found
     }
@@ -104,7 +104,7 @@ mod tests {
         files.begin(DIR, Some(9));
         assert_eq!(flushed(&files), Some((9, 1)));
         files.confirm(DIR);
-        assert_eq!((flushed(&files), files.found(&IDS).0[&IDS[0]]), (Some((9, 2)), old));
+        assert_eq!((flushed(&files), files.startup_generations(&IDS).0[&IDS[0]]), (Some((9, 2)), old));
     }
 
     #[test]
@@ -116,7 +116,7 @@ mod tests {
             assert_eq!(files.flushed(&IDS), Generations::default());
 
             let next = ProbeFiles::new(&[files.contents(DIR)]);
-            assert_eq!(next.found(&IDS).0.get(&IDS[0]).copied(), expected);
+            assert_eq!(next.startup_generations(&IDS).0.get(&IDS[0]).copied(), expected);
         }
     }
 }

@@ -1,8 +1,35 @@
 //! Released methods and constants of the metadata and the controller.
 
+use crate::cluster::Predecessors;
 use crate::controller::Controller;
 use crate::metadata::quorum::QuorumState;
+use crate::metadata::replay::{Replay, ReplayError};
 use crate::metadata::{CoordinatorType, MetadataImage, PartitionImage};
+
+impl Replay {
+    /// An alias of [`Self::supports_all_records`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `supports_all_records`")]
+    pub fn is_understood(&self) -> bool {
+        self.supports_all_records()
+    }
+
+    /// An alias of [`Self::check_no_unknown_records`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `check_no_unknown_records`")]
+    pub fn check_known(&self) -> Result<(), ReplayError> {
+        self.check_no_unknown_records()
+    }
+}
+
+impl Predecessors {
+    /// An alias of [`Self::last_epoch_if_no_data_lost`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `last_epoch_if_no_data_lost`")]
+    pub fn vouches_for(&self, image: &MetadataImage, directory_ids: &[protocol::Uuid]) -> Option<i64> {
+        self.last_epoch_if_no_data_lost(image, directory_ids)
+    }
+}
 
 impl Controller {
     /// An alias of [`Self::adopt_committed_image`].

@@ -66,26 +66,27 @@ pub(super) fn decide(
     eligible.retain(|id| choice.is_none_or(|choice| !choice.behind.contains(id)));
 
     // Look for a clean leader: in the ISR first, then among the eligible leader replicas.
-    let is_kept = |id: &i32| directory_of(&new, *id) != LOST_DIRECTORY;
+    let is_not_lost = |id: &i32| directory_of(&new, *id) != LOST_DIRECTORY;
     let usable = || new.replicas.iter().copied().filter(|id| image.is_usable(&new, *id));
     let preferred = new.replicas.first().copied().filter(|_| election == Election::Preferred);
     let chosen = choice.map(|choice| choice.leader);
     let in_sync =
         chosen.into_iter().chain(preferred).chain([old.leader]).chain(usable()).find(|id| new.isr.contains(id));
-    let is_compared = election != Election::Unclean && image.compares_logs(&new);
+    let elects_by_log_comparison = election != Election::Unclean && image.compares_logs(&new);
     let clean = in_sync
         .or(chosen.filter(|_| choice.is_some_and(|choice| choice.is_clean)))
-        .or_else(|| usable().find(|id| !is_compared && eligible.contains(id)));
+        .or_else(|| usable().find(|id| !elects_by_log_comparison && eligible.contains(id)));
 
     // Otherwise look for an unclean one: the last known leader, then any replica if data loss is permitted.
     let last_leader = usable().find(|id| eligible.is_empty() && old.last_known_elr.as_deref() == Some(&[*id]));
     let allows_data_loss = election == Election::Unclean
         || topic.settings.unclean_leader_election_enable
         || marks::injected_bug!("controller: elect any replica rather than none");
-    let running = new.replicas.iter().copied().filter(|id| image.is_active(*id) && is_kept(id));
+    let running = new.replicas.iter().copied().filter(|id| image.is_active(*id) && is_not_lost(id));
     let by_kafkas_rules = last_leader.or_else(|| usable().chain(running).next().filter(|_| allows_data_loss));
-    let unclean = chosen.or(by_kafkas_rules
-        .filter(|_| !is_compared || marks::injected_bug!("controller: elect any replica rather than none")));
+    let unclean = chosen.or(by_kafkas_rules.filter(|_| {
+        !elects_by_log_comparison || marks::injected_bug!("controller: elect any replica rather than none")
+    }));
 
     // Once there is a clean leader, a replica that was reported lost or whose directory is missing stops being
     // eligible, so that it can be replicated again from that leader.
@@ -93,7 +94,7 @@ pub(super) fn decide(
         image.is_directory_missing(&new, *id)
             && !marks::injected_bug!("controller: keep a replica eligible that lost its disk")
     };
-    eligible.retain(|id| (is_kept(id) && !is_missing(id)) || clean.is_none());
+    eligible.retain(|id| (is_not_lost(id) && !is_missing(id)) || clean.is_none());
 
     // A leader from outside the ISR becomes its only member. After an unclean election no other replica is eligible.
     new.leader = clean.or(unclean).unwrap_or(-1);

@@ -29,7 +29,7 @@ struct Node {
 /// One fetch.
 #[derive(Debug)]
 pub(crate) struct Fetch {
-    /// Its sender, as it would be reported.
+    /// The sender's node id, incarnation id and address, which are reported if it proves to be a duplicate.
     pub(crate) sender: Duplicate,
     /// The sender has the directory id and the address of the voter with its node id.
     pub(crate) is_voter: bool,

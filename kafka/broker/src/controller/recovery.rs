@@ -73,7 +73,7 @@ pub(crate) fn adopt(
     let offset = newer.offset.max(quorum.log_end().offset).min(SNAPSHOT_OFFSET_MAX) + OFFSET_GAP;
     let mut replay = Replay::new(empty_image());
     replay.restore(offset, snapshot)?;
-    replay.check_known()?;
+    replay.check_no_unknown_records()?;
 
     let state = QuorumState { epoch: quorum.leader().epoch, ..QuorumState::default() };
     let start = OffsetAndEpoch { epoch: newer.epoch, offset };

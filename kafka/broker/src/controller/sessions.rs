@@ -56,7 +56,7 @@ impl Sessions {
             if predecessor == Some(id) && image.is_ringlog(id) {
                 session.expires_ms = session.expires_ms.saturating_sub(timeouts.fetch_ms).max(now_ms + RECONNECT_MS);
             } else if !image.members().controllers.contains_key(&id) {
-                // Only voters are notified of an election. The other brokers may still be waiting for the old leader.
+                // Only controllers are notified of an election. The other brokers may still be waiting for the old leader.
                 session.expires_ms += timeouts.fetch_ms + timeouts.request_ms;
             }
         }
@@ -140,7 +140,7 @@ impl Sessions {
         2 * as_slow.count() > others.count()
     }
 
-    /// Gives brokers that are not voters more time to find a new controller, if the quorum's timeouts are extended by
+    /// Gives brokers that are not controllers more time to find a new controller, if the quorum's timeouts are extended by
     /// `timeout_extension_ms`.
     pub(crate) fn extend_for_controller_discovery(&mut self, image: &MetadataImage, timeout_extension_ms: u64) {
         let observers = self.by_broker.iter_mut().filter(|(id, _)| !image.members().controllers.contains_key(id));

@@ -25,7 +25,7 @@ pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
     let replicas = image.partitions().flat_map(|partition| &partition.replicas);
     let is_only_node = voters.chain(registered.chain(replicas).copied()).all(|id| id == node);
     let is_known = image.end_offset() == 0 || METADATA_VERSIONS.contains(&image.metadata_version());
-    is_only_node && is_known && kafka.is_understood() && quorum.epoch < i32::MAX
+    is_only_node && is_known && kafka.supports_all_records() && quorum.epoch < i32::MAX
 }
 
 /// The batches behind `log` after which it has the topics, settings, producer ids and note of `target`.

@@ -84,7 +84,8 @@ impl Replay {
         Self { image, before: None, early: BTreeMap::new(), unknown: None }
     }
 
-    /// Turns a replay onto the default image into one onto `empty`. Startup reads the log before it has the node's settings.
+    /// Applies the node's settings, from `empty`, to a replay that started from the default image. Startup reads the log
+    /// before it has the settings.
     #[must_use]
     pub fn rebased(mut self, empty: &MetadataImage) -> Self {
         self.both().for_each(|image| image.rebase(empty));
@@ -102,12 +103,12 @@ impl Replay {
     }
 
     /// Whether this release supports every record that was replayed, so that the image is complete.
-    pub fn is_understood(&self) -> bool {
+    pub fn supports_all_records(&self) -> bool {
         self.unknown.is_none() && self.early.is_empty()
     }
 
     /// Fails once the log has had a record that this version does not know.
-    pub fn check_known(&self) -> Result<(), ReplayError> {
+    pub fn check_no_unknown_records(&self) -> Result<(), ReplayError> {
         self.unknown.map_or(Ok(()), |offset| Err(ReplayError::Unknown { offset }))
     }
 
@@ -163,7 +164,7 @@ impl Replay {
 
     /// What the log comes to, if all of it is understood.
     pub fn finish(mut self) -> Result<MetadataImage, ReplayError> {
-        self.check_known()?;
+        self.check_no_unknown_records()?;
         for (offset, record) in std::mem::take(&mut self.early).into_values() {
             self.image.apply(&record.into()).map_err(|error| ReplayError::Apply { offset, error })?;
         }

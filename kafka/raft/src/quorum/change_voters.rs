@@ -243,7 +243,7 @@ impl Quorum {
         let (Role::Leader(leader), now) = (&self.role, self.clock.now) else { return false };
         let is_running = |key: ReplicaKey| {
             let fetched = leader.replicas.progress(key).fetched;
-            fetched.is_some_and(|then| now.mono_ms < then.mono_ms + self.config.timeouts.fetch_ms)
+            fetched.is_some_and(|time| now.mono_ms < time.mono_ms + self.config.timeouts.fetch_ms)
         };
         self.voters().contains(voter)
             && is_running(voter)
@@ -342,7 +342,7 @@ impl Quorum {
             // A lagging voter would enlarge the majority without helping to reach it.
             let caught_up = self.ready_leader()?.replicas.progress(voter.key).caught_up;
             caught_up
-                .filter(|then| self.clock.now.mono_ms < then.mono_ms + CAUGHT_UP_WITHIN_MS)
+                .filter(|time| self.clock.now.mono_ms < time.mono_ms + CAUGHT_UP_WITHIN_MS)
                 .ok_or(NOT_CAUGHT_UP)?;
         }
         let voters = self.voters().with(voter).map_err(|_| TOO_MANY)?;
@@ -367,7 +367,7 @@ impl Quorum {
         let since_ms =
             self.clock.now.mono_ms.saturating_sub(self.config.timeouts.fetch_ms + self.timeout_extension_ms());
         voter.matches(self.config.local)
-            || leader.replicas.progress(voter).caught_up.is_some_and(|then| then.mono_ms >= since_ms)
+            || leader.replicas.progress(voter).caught_up.is_some_and(|time| time.mono_ms >= since_ms)
     }
 
     fn check_may_change(&self) -> Result<(), VoterChangeError> {

@@ -50,8 +50,8 @@ impl Quorum {
             replica_id: key.id,
             replica_directory_id: key.directory_id,
             log_end_offset: progress.end_offset.unwrap_or(-1),
-            last_fetch_timestamp: progress.fetched.map_or(-1, |then| then.wall_ms),
-            last_caught_up_timestamp: progress.caught_up.map_or(-1, |then| then.wall_ms),
+            last_fetch_timestamp: progress.fetched.map_or(-1, |time| time.wall_ms),
+            last_caught_up_timestamp: progress.caught_up.map_or(-1, |time| time.wall_ms),
         }
     }
 }

@@ -107,7 +107,7 @@ impl Quorum {
 
         // Check quorum: a leader resigns if no majority has fetched recently. Otherwise a partitioned leader would go
         // on serving stale metadata, and its remaining followers would go on rejecting pre-votes.
-        let last_fetch_ms = |voter: ReplicaKey| leader.replicas.progress(voter).fetched.map(|then| then.mono_ms);
+        let last_fetch_ms = |voter: ReplicaKey| leader.replicas.progress(voter).fetched.map(|time| time.mono_ms);
         let majority_fetch_ms =
             majority_value(
                 self.voters(),

@@ -32,8 +32,12 @@ impl Quorum {
     pub(super) fn update_wants_to_join(&mut self) {
         if self.wants_to_join {
             let superseded = self.log.memberships_until(self.rejoin_high_watermark).len().saturating_sub(1);
-            let mut committed =
-                self.log.memberships_until(self.high_watermark).iter().skip(superseded).flat_map(|then| &then.voters);
+            let mut committed = self
+                .log
+                .memberships_until(self.high_watermark)
+                .iter()
+                .skip(superseded)
+                .flat_map(|membership| &membership.voters);
             self.wants_to_join = !committed.any(|voters| voters.contains(self.config.local));
         }
     }

@@ -231,7 +231,9 @@ impl Quorum {
     /// removes one voter at a time, so only a recovery removes several.
     pub fn is_dropped_by_recovery(&self) -> bool {
         let mut later_count = None;
-        for voters in self.log.memberships_until(self.high_watermark).iter().rev().flat_map(|then| &then.voters) {
+        for voters in
+            self.log.memberships_until(self.high_watermark).iter().rev().flat_map(|membership| &membership.voters)
+        {
             let count = voters.iter().count();
             if voters.contains(self.config.local) {
                 return later_count.is_some_and(|later: usize| later + 1 < count);

@@ -27,14 +27,14 @@ impl Progress {
             _ if end_offset >= leader_end_offset => self.caught_up = Some(now),
             // Under constant appends a replica never reaches the current log end. If it has reached the log end that
             // the leader had at its previous Fetch, it counts as caught up at that time.
-            Some((leader_end, then)) if end_offset >= leader_end => self.caught_up = Some(then),
+            Some((leader_end, time)) if end_offset >= leader_end => self.caught_up = Some(time),
             _ => {}
         }
         self.end_offset = Some(end_offset);
     }
 
     fn is_recent(&self, now: Now) -> bool {
-        self.fetched.is_some_and(|then| now.mono_ms < then.mono_ms + OBSERVER_SILENCE_MS_MAX)
+        self.fetched.is_some_and(|time| now.mono_ms < time.mono_ms + OBSERVER_SILENCE_MS_MAX)
     }
 }
 

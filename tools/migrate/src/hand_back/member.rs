@@ -78,7 +78,7 @@ pub(super) async fn hand_back(
     }
     let ids: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
     let predecessors = member::predecessors(io, home).await.map_err(HandBackError::unusable)?;
-    let epoch = image.and_then(|image| predecessors.vouches_for(&image, &ids));
+    let epoch = image.and_then(|image| predecessors.last_epoch_if_no_data_lost(&image, &ids));
     steps::release_dirs(io, job, &partition_dirs, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;
     Ok(Some(Report::default()))
 }

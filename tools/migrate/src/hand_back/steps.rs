@@ -249,7 +249,7 @@ fn check_metadata(job: &Job, known: &MetadataLogs) -> Result<(), HandBackError> 
             listed(&foreign_partitions)
         )));
     }
-    if !kafka.is_understood() {
+    if !kafka.supports_all_records() {
         return Err(HandBackError::InTheWay(format!(
             "Kafka's metadata in {} was written by a newer Kafka than this Ringlog knows: parts of it would \
              be lost. A newer Ringlog can hand the directory back",

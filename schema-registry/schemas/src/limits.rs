@@ -12,7 +12,8 @@ pub const DEPENDENCIES_MAX: usize = 1000;
 pub const REFERENCE_DEPTH_MAX: usize = 32;
 /// The nesting of brackets in a schema or a document, and of values in a payload.
 pub const DEPTH_MAX: usize = 100;
-/// The steps of one comparison. Named types and `$ref` can make a small schema expand exponentially.
+/// The steps of one comparison, in which parts that did not change are free. Named types and `$ref` can make a small schema expand
+/// exponentially.
 pub const COMPARISON_STEPS_MAX: usize = 2_000_000;
 /// The number of incompatibilities that a comparison reports.
 pub const INCOMPATIBILITIES_MAX: usize = 50;

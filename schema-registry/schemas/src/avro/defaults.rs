@@ -27,6 +27,14 @@ pub(super) fn check(types: &Types, first: TypeId) -> Result<(), String> {
     Ok(())
 }
 
+/// Whether one default fits its type. It does not if the budget runs out.
+pub(super) fn is_valid(types: &Types, id: TypeId, default: &Json, budget: &mut Budget) -> bool {
+    let mut checker = Checker { types, budget: Budget(budget.0) };
+    let fits = checker.fits(id, default, 0);
+    *budget = checker.budget;
+    fits
+}
+
 struct Checker<'a> {
     types: &'a Types,
     budget: Budget,

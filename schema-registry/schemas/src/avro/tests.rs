@@ -105,7 +105,7 @@ fn long_chains_and_wide_unions_stay_within_the_limits() {
     let text = json(&chain);
     let last =
         Schema::parse(Format::Avro, "\"T2999\"", &[Dependency { name: "T", text: &text }], Strictness::New).unwrap();
-    assert_eq!(last.incompatibilities(&last, Policy::Strict)[0].kind, "SCHEMA_TOO_COMPLEX");
+    assert_eq!(last.incompatibilities(&last, Policy::Strict), []);
     assert_fails(last.decode(b"", Style::Readable), "nests deeper");
 
     types.reverse();

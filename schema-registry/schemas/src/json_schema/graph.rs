@@ -1,7 +1,8 @@
 //! A schema as a graph of subschemas, with references resolved and every draft translated into the keywords of 2020-12.
 
-use super::keywords::{CONSTRAINTS, Draft, LISTS, MAPS, SINGLE, is_schema};
+use super::keywords::{CONSTRAINTS, Draft, LISTS, MAPS, REFERENCES, SINGLE, is_schema};
 use super::resolve::{Location, Resolver};
+use super::sorted;
 use super::validate::check_against_metaschema;
 use crate::Strictness;
 use crate::document::Json;
@@ -19,10 +20,14 @@ pub(super) const NOTHING: NodeId = 1;
 pub(super) struct Graph {
     pub(super) root: NodeId,
     pub(super) nodes: Vec<Node>,
+    /// The graph without the keywords of other drafts, such as `const` in draft 4, if the schema has any.
+    pub(super) literal: Option<Box<Graph>>,
+    /// The text of all documents, if a dynamic reference has several targets. The graph is then only an approximation.
+    pub(super) dynamic_source: Option<String>,
 }
 
 /// A subschema. A `$ref` appears as one more member of `allOf`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Node {
     pub(super) has_default: bool,
     /// Kafka Connect has written its `bytes` with more than one JSON type.
@@ -45,19 +50,26 @@ impl Node {
         self.maps.get(keyword).unwrap_or(&EMPTY)
     }
 
-    /// The subschema of a keyword that allows anything when it is absent.
-    pub(super) fn single_or_anything(&self, keyword: &str) -> NodeId {
-        self.single.get(keyword).copied().unwrap_or(ANYTHING)
+    pub(super) fn child(&self, keyword: &str) -> Option<NodeId> {
+        self.single.get(keyword).copied()
     }
 
-    /// The subschema for the properties that it does not declare.
-    pub(super) fn other_properties(&self) -> NodeId {
-        self.single.get("additionalProperties").copied().unwrap_or(self.single_or_anything("unevaluatedProperties"))
+    /// Every keyword that it has, other than annotations.
+    pub(super) fn keywords(&self) -> impl Iterator<Item = &'static str> {
+        self.constraints.keys().chain(self.single.keys()).chain(self.lists.keys()).chain(self.maps.keys()).copied()
     }
 
-    /// The subschema for the items after its tuple.
-    pub(super) fn other_items(&self) -> NodeId {
-        self.single.get("items").copied().unwrap_or(self.single_or_anything("unevaluatedItems"))
+    /// The subschemas that apply to the value itself, and not to its properties or items.
+    pub(super) fn in_place(&self) -> impl Iterator<Item = NodeId> {
+        let combined = ["allOf", "anyOf", "oneOf"].into_iter().flat_map(|it| self.list(it));
+        let singles = ["not", "if", "then", "else"].into_iter().filter_map(|it| self.single.get(it));
+        combined.chain(self.map("dependentSchemas").values()).chain(singles).copied()
+    }
+
+    /// Every link to a subschema, in an order that depends only on the keywords and names.
+    pub(super) fn children_mut(&mut self) -> impl Iterator<Item = &mut NodeId> {
+        let named = self.maps.values_mut().flat_map(BTreeMap::values_mut);
+        self.single.values_mut().chain(self.lists.values_mut().flatten()).chain(named)
     }
 
     fn size(&self) -> usize {
@@ -76,25 +88,51 @@ impl Graph {
             check_against_metaschema(root)?;
         }
 
-        let mut builder =
-            Builder { resolver: Resolver::new(root, references)?, ids: HashMap::new(), found: Vec::new() };
-        let root = builder.id(Location::root(0, root));
+        let (mut graph, has_foreign_keywords) = Graph::read(root, references, Draft::knows)?;
+        if has_foreign_keywords {
+            graph.literal = Some(Box::new(Graph::read(root, references, Draft::defines)?.0));
+        }
+        Ok(graph)
+    }
+
+    /// Also returns whether a keyword applied that its document's draft does not define.
+    fn read(root: &Json, references: &[(&str, Json)], applies: Applies) -> Result<(Graph, bool), String> {
+        let mut builder = Builder {
+            resolver: Resolver::new(root, references)?,
+            applies,
+            ids: HashMap::new(),
+            found: Vec::new(),
+            has_foreign_keywords: false,
+            is_dynamic: false,
+        };
+        let root_id = builder.id(Location::root(0, root));
 
         // A work list instead of recursion: a chain of references is deep, although its JSON is flat.
         let mut nodes = vec![Node::default(), Node::default()];
         while let Some(&location) = builder.found.get(nodes.len() - Builder::FIRST_ID) {
             nodes.push(builder.translate(location)?);
         }
-        Ok(Graph { root, nodes })
+
+        let dynamic_source = builder.is_dynamic.then(|| {
+            let named = references.iter().map(|(name, json)| (name.to_string(), json.clone()));
+            sorted(&Json::Array(vec![root.clone(), Json::Object(named.collect())])).to_string()
+        });
+        Ok((Graph { root: root_id, nodes, literal: None, dynamic_source }, builder.has_foreign_keywords))
     }
 }
 
+/// Whether a keyword applies in a document of this draft.
+type Applies = fn(Draft, &str) -> bool;
+
 struct Builder<'a> {
     resolver: Resolver<'a>,
+    applies: Applies,
     /// By the subschema's address.
     ids: HashMap<*const Json, NodeId>,
     /// In the order of their ids.
     found: Vec<Location<'a>>,
+    has_foreign_keywords: bool,
+    is_dynamic: bool,
 }
 
 impl<'a> Builder<'a> {
@@ -118,10 +156,12 @@ impl<'a> Builder<'a> {
         let location = self.resolver.enter(location);
         let is_connect_bytes = json.get("connect.type").and_then(Json::as_str) == Some("bytes");
         let mut node = Node { has_default: json.get("default").is_some(), is_connect_bytes, ..Node::default() };
+        let applies = self.applies;
 
         // Up to draft 7, the siblings of a `$ref` are ignored.
         if draft >= Draft::V2019 || json.get("$ref").and_then(Json::as_str).is_none() {
-            for (keyword, value) in json.as_object().unwrap_or_default().iter().filter(|it| draft.knows(&it.0)) {
+            for (keyword, value) in json.as_object().unwrap_or_default().iter().filter(|it| applies(draft, &it.0)) {
+                self.has_foreign_keywords |= !draft.defines(keyword);
                 self.add_keyword(&mut node, keyword, Location { json: value, ..location });
             }
             upgrade_tuple(&mut node);
@@ -129,8 +169,10 @@ impl<'a> Builder<'a> {
         }
 
         // A dynamic reference resolves to its initial target, which is exact unless another schema extends this one.
-        for keyword in ["$ref", "$recursiveRef", "$dynamicRef"] {
+        for keyword in REFERENCES.into_iter().filter(|it| applies(draft, it)) {
             if let Some(reference) = json.get(keyword).and_then(Json::as_str) {
+                self.has_foreign_keywords |= !draft.defines(keyword);
+                self.is_dynamic |= keyword != "$ref" && self.resolver.has_many_targets(reference);
                 let target = self.resolver.resolve(location, reference)?;
                 node.lists.entry("allOf").or_default().push(self.id(target));
             }

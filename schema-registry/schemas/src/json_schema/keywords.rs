@@ -28,6 +28,20 @@ impl Draft {
             || !matches!(keyword, "unevaluatedItems" | "unevaluatedProperties" | "maxContains" | "minContains")
     }
 
+    /// Whether the draft defines a keyword that some draft defines. Validators disagree on whether the others apply.
+    pub(super) fn defines(self, keyword: &str) -> bool {
+        match keyword {
+            "const" | "contains" | "propertyNames" => self >= Draft::V6,
+            "if" | "then" | "else" => self >= Draft::V7,
+            "dependencies" => self <= Draft::V7,
+            "dependentRequired" | "dependentSchemas" => self >= Draft::V2019,
+            "$recursiveRef" => self == Draft::V2019,
+            "additionalItems" => self <= Draft::V2019,
+            "$dynamicRef" | "prefixItems" => self == Draft::V2020,
+            _ => self.knows(keyword),
+        }
+    }
+
     /// The URL of its metaschema.
     pub(super) fn url(self) -> &'static str {
         match self {
@@ -62,7 +76,11 @@ pub(super) const LISTS: [&str; 5] = ["allOf", "anyOf", "items", "oneOf", "prefix
 pub(super) const MAPS: [&str; 6] =
     ["$defs", "definitions", "dependencies", "dependentSchemas", "patternProperties", "properties"];
 
-/// The keywords that constrain a value without a subschema. `format` is only an annotation.
+/// The keywords whose value is the URL of a subschema.
+pub(super) const REFERENCES: [&str; 3] = ["$ref", "$recursiveRef", "$dynamicRef"];
+
+/// The keywords that constrain a value without a subschema. A keyword that is in none of these lists is an annotation, as are
+/// `format` and `contentEncoding`.
 pub(super) const CONSTRAINTS: [&str; 20] = [
     "const",
     "dependentRequired",

@@ -58,7 +58,7 @@ impl Schema {
     }
 
     pub(crate) fn incompatibilities(&self, writer: &Schema, policy: Policy) -> Vec<Incompatibility> {
-        compare::incompatibilities(&self.graph, &writer.graph, policy)
+        compare::incompatibilities(&self.graph, &writer.graph, policy).0
     }
 
     /// The payload is already JSON. It is not validated, so that a record which violates its schema can still be read.

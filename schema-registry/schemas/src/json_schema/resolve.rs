@@ -26,6 +26,8 @@ pub(super) struct Resolver<'a> {
     /// The same by the last segment of the URL, for relative references. `None` if two have that name.
     by_file_name: HashMap<&'a str, Option<Location<'a>>>,
     anchors: HashMap<(usize, &'a str), &'a Json>,
+    /// How many subschemas have each `$dynamicAnchor`. The empty name stands for `$recursiveAnchor`.
+    dynamic_anchors: HashMap<&'a str, usize>,
     /// The members of each object that a pointer has passed through, by the object's address. It keeps lookups from being quadratic.
     members: HashMap<*const Json, HashMap<&'a str, &'a Json>>,
 }
@@ -38,6 +40,7 @@ impl<'a> Resolver<'a> {
             by_url: HashMap::new(),
             by_file_name: HashMap::new(),
             anchors: HashMap::new(),
+            dynamic_anchors: HashMap::new(),
             members: HashMap::new(),
         };
 
@@ -85,6 +88,12 @@ impl<'a> Resolver<'a> {
         target.ok_or_else(|| format!("the $ref {reference:?} points at no schema; check the part after `#`"))
     }
 
+    /// Whether the target of a dynamic reference depends on the path by which a validator reaches it.
+    pub(super) fn has_many_targets(&self, reference: &str) -> bool {
+        let anchor = reference.split_once('#').map_or("", |it| it.1);
+        self.dynamic_anchors.get(anchor).is_some_and(|count| *count > 1)
+    }
+
     fn fragment(&mut self, base: Location<'a>, fragment: &str) -> Option<Location<'a>> {
         let json = match fragment.strip_prefix('/') {
             Some(pointer) => self.follow(base.json, pointer)?,
@@ -102,6 +111,10 @@ impl<'a> Resolver<'a> {
         }
         for anchor in [Some(fragment), text("$anchor"), text("$dynamicAnchor")].into_iter().flatten() {
             self.anchors.entry((location.document, anchor)).or_insert(location.json);
+        }
+        let is_recursive = location.json.get("$recursiveAnchor") == Some(&Json::Bool(true));
+        for anchor in text("$dynamicAnchor").into_iter().chain(is_recursive.then_some("")) {
+            *self.dynamic_anchors.entry(anchor).or_default() += 1;
         }
     }
 

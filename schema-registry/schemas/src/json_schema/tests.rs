@@ -178,7 +178,7 @@ fn a_long_chain_of_references_does_not_overflow_the_stack() {
                 parse(&format!("{{'$ref':'#/$defs/0','$defs':{{{},'500':{{'type':'null'}}}}}}", definitions.join(",")));
             let nested = "[".repeat(100) + &"]".repeat(100);
             assert!(encode(&schema, &nested).unwrap_err().contains("too deeply nested"));
-            assert!(schema.incompatibilities(&schema, Policy::Strict).iter().all(|it| it.kind == "SCHEMA_TOO_COMPLEX"));
+            assert_eq!(schema.incompatibilities(&schema, Policy::Strict), []);
         }
     });
 }
@@ -261,10 +261,13 @@ fn patterns_are_enforced_unless_they_are_too_long() {
 
 #[test]
 fn a_large_subschema_is_charged_on_every_visit() {
-    let large = format!("'definitions':{{'large':{{'const':'{}'}}}}", "x".repeat(500_000));
-    let properties = |body: &str| (0..1000).map(|it| format!("'{it}':{body}")).collect::<Vec<_>>().join(",");
+    let numbers: Vec<usize> = (0..1000).collect();
+    let large = format!("'definitions':{{'large':{{'enum':{numbers:?},'pattern':'{}'}}}}", "x".repeat(500_000));
+    let properties = |body: &str| {
+        (0..1000).map(|it| format!("'{it}':{}", body.replace('N', &it.to_string()))).collect::<Vec<_>>().join(",")
+    };
     let reader = format!("{{{large},'properties':{{{}}}}}", properties("{'$ref':'#/definitions/large'}"));
-    let writer = format!("{{'properties':{{{}}}}}", properties("{'const':'y'}"));
+    let writer = format!("{{'properties':{{{}}}}}", properties("{'const':N}"));
     assert_eq!(kinds(&reader, &writer, Policy::Strict), ["SCHEMA_TOO_COMPLEX"]);
 
     let schema = parse(&format!("{{'allOf':[{}]}}", ["{'minLength':1}"; 1000].join(",")));

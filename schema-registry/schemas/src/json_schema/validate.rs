@@ -163,9 +163,7 @@ fn is_affordable(graph: &Graph, id: NodeId, json: &Json, nesting: usize, steps_l
 
     let singles = |keywords: &'static [&'static str]| keywords.iter().filter_map(|it| node.single.get(it).copied());
     let mut applies = |id: NodeId, json: &Json| is_affordable(graph, id, json, nesting + 1, steps_left);
-    let combined = ["allOf", "anyOf", "oneOf"].into_iter().flat_map(|it| node.list(it));
-    let in_place = combined.chain(node.map("dependentSchemas").values()).copied();
-    if !in_place.chain(singles(&["not", "if", "then", "else"])).all(|id| applies(id, json)) {
+    if !node.in_place().all(|id| applies(id, json)) {
         return false;
     }
 

@@ -1,222 +1,214 @@
 //! Whether a reader's schema accepts every document that a writer's does.
 //!
-//! The comparison is structural, as in other registries: it pairs keywords, and reports a change that it cannot show to be a relaxation.
-//! This file handles `allOf`, `anyOf`, `oneOf` and lists of types. `if`, `contains` and `propertyNames` are not compared.
+//! The comparison is a proof: each keyword of the reader must follow from what is known of the writer's value, and what cannot be
+//! shown is reported. `rules` has the rule for each keyword, and refuses a change to a keyword that has none. [`Mode`] lists the
+//! deliberate exceptions. This file runs the proof within the limits.
 
-mod containers;
+mod arrays;
+mod case;
+mod combinators;
+mod merged;
+mod objects;
+mod partition;
+mod rules;
 mod scalars;
+mod undeclared;
+mod values;
 
-use super::graph::{ANYTHING, Graph, NOTHING, Node, NodeId};
+#[cfg(test)]
+mod property_tests;
+#[cfg(test)]
+mod tests;
+
+use super::graph::{Graph, NOTHING, NodeId};
 use super::validate::Patterns;
-use crate::document::Json;
 use crate::limits::{COMPARISON_STEPS_MAX, DEPTH_MAX, INCOMPATIBILITIES_MAX};
 use crate::{Incompatibility, Policy};
-use std::collections::HashSet;
+use case::{Case, Union};
+use combinators::Pairing;
+use merged::Merged;
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::mem::{replace, take};
+use std::rc::Rc;
+use values::Types;
 
-/// A level of a document takes up to two levels of comparison.
+/// The comparisons that wait for each other's result. Properties and items are queued, so only combinators nest.
 const NESTING_MAX: usize = 2 * DEPTH_MAX;
 /// How much of a property's name a path shows.
 const STEP_CHARS_MAX: usize = 200;
+/// The steps that stand for the memory of one remembered pair.
+const PAIR_STEPS: usize = 8;
 
-pub(super) fn incompatibilities(reader: &Graph, writer: &Graph, policy: Policy) -> Vec<Incompatibility> {
+/// Also returns the steps that it took.
+pub(super) fn incompatibilities(reader: &Graph, writer: &Graph, policy: Policy) -> (Vec<Incompatibility>, usize) {
+    if reader.dynamic_source != writer.dynamic_source {
+        let problem = "a dynamic reference has several targets, so a change cannot be compared";
+        return (vec![at_root("CHANGE_NOT_COMPARABLE", problem, "use $ref")], 0);
+    }
+    let (found, steps) = run(reader, writer, policy, 0);
+    if !found.is_empty() || (reader.literal.is_none() && writer.literal.is_none()) {
+        return (found, steps);
+    }
+
+    // The verdict must also hold for the validators that ignore the keywords of other drafts.
+    let [reader, writer] = [reader, writer].map(|it| it.literal.as_deref().unwrap_or(it));
+    let (mut found, steps) = run(reader, writer, policy, steps);
+    found.iter_mut().for_each(|it| it.problem += ", if keywords that the draft in $schema does not define are ignored");
+    (found, steps)
+}
+
+fn run(reader: &Graph, writer: &Graph, policy: Policy, steps: usize) -> (Vec<Incompatibility>, usize) {
+    let graph = Merged::new(reader, writer);
     let mut comparison = Comparison {
-        reader,
-        writer,
-        policy,
-        path: Vec::new(),
+        graph: &graph,
+        mode: if policy == Policy::Lenient { Mode::Lenient } else { Mode::Strict },
+        path: None,
+        paths: Vec::new(),
+        queue: VecDeque::new(),
         found: Vec::new(),
         assumed: HashSet::new(),
         trail: Vec::new(),
-        is_exchanged: false,
+        is_visited: vec![false; graph.nodes.len()],
+        pairings: HashMap::new(),
         patterns: Patterns::default(),
         nesting: 0,
-        steps: 0,
+        steps,
     };
-    comparison.compare(Part::whole(reader.root), Part::whole(writer.root));
+    let written = comparison.case([graph.writer]);
+    comparison.descend(&[], graph.reader, written);
+    comparison.drain(INCOMPATIBILITIES_MAX);
 
-    if comparison.steps > COMPARISON_STEPS_MAX {
-        (comparison.found, comparison.steps) = (Vec::new(), 0);
-        let remedy = "simplify the schema, or set the subject's compatibility to NONE";
-        comparison.report("SCHEMA_TOO_COMPLEX", "the schemas are too complex to compare".to_owned(), remedy);
+    // Once a limit is reached, every step gives up without a report, so no result can be trusted.
+    if !comparison.spend(0) {
+        let problem = "the changed parts of the schemas are too complex to compare";
+        comparison.found = vec![at_root("SCHEMA_TOO_COMPLEX", problem, "simplify the schema")];
     }
-    comparison.found.truncate(INCOMPATIBILITIES_MAX);
-    comparison.found
+    (comparison.found, comparison.steps)
 }
 
-/// Some of a node's keywords. A node is the conjunction of its parts.
+fn at_root(kind: &'static str, problem: &str, remedy: &str) -> Incompatibility {
+    let remedy = format!("{remedy}, or set the subject's compatibility to NONE");
+    Incompatibility { kind, path: "#/".to_owned(), problem: problem.to_owned(), remedy }
+}
+
+/// Which of Confluent's exceptions apply.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Part<'a> {
-    node: NodeId,
-    facet: Facet<'a>,
+enum Mode {
+    /// None. A condition or a negation needs this, because an exception would count against the writer there.
+    Exact,
+    /// A default stands in for a required property, a schema with `properties` is an object, and Connect's `bytes` can change its type.
+    Strict,
+    /// Also, a writer sends only the properties that it declares, and a closed reader ignores those that it lacks.
+    Lenient,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Facet<'a> {
-    Whole,
-    /// All keywords but `allOf`, `anyOf` and `oneOf`.
-    Own,
-    /// The same, for one type of a list of types.
-    Typed(&'a str),
-    /// `anyOf` or `oneOf`.
-    Alternatives(&'static str),
-}
+/// An index into [`Comparison::paths`], or the root.
+type Path = Option<usize>;
 
-/// What a [`Part`] accepts.
-enum View<'a> {
-    Anything,
-    Nothing,
-    All(Vec<Part<'a>>),
-    /// With the keyword that lists the alternatives.
-    Union(&'static str, Vec<Part<'a>>),
-    Plain(Plain<'a>),
-}
-
-/// A node's own keywords, for at most one type.
-#[derive(Clone, Copy)]
-struct Plain<'a> {
-    node: &'a Node,
-    kind: Option<&'a str>,
-}
-
-impl<'a> Part<'a> {
-    fn whole(node: NodeId) -> Self {
-        Part { node, facet: Facet::Whole }
-    }
-
-    fn view(self, graph: &'a Graph) -> View<'a> {
-        let node = &graph.nodes[self.node];
-        let with = |facet: Facet<'a>| Part { node: self.node, facet };
-        let wholes = |keyword: &str| node.list(keyword).iter().map(|id| Part::whole(*id));
-        match (self.facet, node.constraints.get("type")) {
-            _ if self.node == NOTHING => View::Nothing,
-            (Facet::Whole, _) => {
-                let has_own = !(node.constraints.is_empty() && node.single.is_empty() && node.maps.is_empty())
-                    || node.lists.contains_key("prefixItems");
-                let unions = ["anyOf", "oneOf"].into_iter().filter(|it| node.lists.contains_key(it));
-                let parts = has_own.then(|| with(Facet::Own)).into_iter().chain(wholes("allOf"));
-                let parts: Vec<_> = parts.chain(unions.map(|it| with(Facet::Alternatives(it)))).collect();
-                if parts.is_empty() { View::Anything } else { View::All(parts) }
-            }
-            (Facet::Own, Some(Json::Array(kinds))) => {
-                View::Union("type", kinds.iter().filter_map(Json::as_str).map(|it| with(Facet::Typed(it))).collect())
-            }
-            (Facet::Own, kind) => View::Plain(Plain { node, kind: kind.and_then(Json::as_str) }),
-            (Facet::Typed(kind), _) => View::Plain(Plain { node, kind: Some(kind) }),
-            (Facet::Alternatives(keyword), _) => View::Union(keyword, wholes(keyword).collect()),
-        }
-    }
-}
-
-/// A reader's part, a writer's part, and whether the graphs are exchanged, which changes what their ids mean.
-type Pair<'a> = (Part<'a>, Part<'a>, bool);
+/// The claim that a subschema accepts all values of a case.
+type Pair = (NodeId, Case, Mode);
 
 struct Comparison<'a> {
-    reader: &'a Graph,
-    writer: &'a Graph,
-    policy: Policy,
-    path: Vec<&'a str>,
+    graph: &'a Merged,
+    mode: Mode,
+    path: Path,
+    /// Each path is its parent and one more step.
+    paths: Vec<(Path, &'a str)>,
+    /// What the innermost attempt has yet to compare.
+    queue: VecDeque<(Path, NodeId, Case)>,
     found: Vec<Incompatibility>,
-    /// The pairs that have been or are being compared. Assuming that they are compatible ends the recursion of recursive schemas.
-    assumed: HashSet<Pair<'a>>,
+    /// The pairs that have been or are being compared. Assuming them is an induction on the depth of a document, because a subschema
+    /// that is not circular meets itself again only in a property or an item.
+    assumed: HashSet<Rc<Pair>>,
     /// The same in order, so that a failed attempt can retract its assumptions.
-    trail: Vec<Pair<'a>>,
-    is_exchanged: bool,
+    trail: Vec<Rc<Pair>>,
+    /// By node.
+    is_visited: Vec<bool>,
+    /// By the reader's union and the writer's.
+    pairings: HashMap<(Union, Option<Union>), Rc<Pairing>>,
     patterns: Patterns,
     nesting: usize,
     steps: usize,
 }
 
 impl<'a> Comparison<'a> {
-    fn compare(&mut self, reader: Part<'a>, writer: Part<'a>) {
-        if self.nesting == NESTING_MAX {
-            self.steps = COMPARISON_STEPS_MAX;
-        }
-        if !self.spend(1) {
+    /// Queues the comparison of a property or an item, at `steps` below the current path.
+    fn descend(&mut self, steps: &[&'a str], reader: NodeId, mut written: Case) {
+        if written.is_within(reader) || !self.spend(PAIR_STEPS) {
             return;
         }
-        let (reader, writer) = (self.resolve(reader, self.reader), self.resolve(writer, self.writer));
-        let pair = (reader.0, writer.0, self.is_exchanged);
-        if self.spend(0) && self.assumed.insert(pair) {
-            self.trail.push(pair);
-            self.nesting += 1;
-            self.compare_views(reader, writer);
-            self.nesting -= 1;
+        // Other registries take a schema that has properties for an object, so the reader can spell that out.
+        if self.mode != Mode::Exact
+            && self.graph.facts[reader].types == Types::OBJECT
+            && self.nodes(&written).any(|it| it.maps.contains_key("properties"))
+            && self.nodes(&written).all(|it| !it.constraints.contains_key("type"))
+            && written.types == Types::ALL
+        {
+            written.types = Types::OBJECT;
+        }
+
+        let mut path = self.path;
+        for step in steps {
+            self.paths.push((path, step));
+            path = Some(self.paths.len() - 1);
+        }
+        self.queue.push_back((path, reader, written));
+    }
+
+    /// Works through the queue, until it has found this many incompatibilities.
+    fn drain(&mut self, enough: usize) {
+        while self.found.len() < enough
+            && let Some((path, reader, written)) = self.queue.pop_front()
+        {
+            self.path = path;
+            self.compare(reader, &written);
         }
     }
 
-    /// Skips references and other wrappers of one part. The loop is bounded, because they can form a cycle.
-    fn resolve(&mut self, mut part: Part<'a>, graph: &'a Graph) -> (Part<'a>, View<'a>) {
-        for _ in 0..NESTING_MAX {
-            if !self.spend(graph.nodes[part.node].cost) {
-                return (part, View::Anything);
-            }
-            match part.view(graph) {
-                View::All(parts) | View::Union(_, parts) if parts.len() == 1 => part = parts[0],
-                view => return (part, view),
-            }
+    /// Requires that the subschema accepts all values of the case.
+    fn compare(&mut self, reader: NodeId, written: &Case) {
+        if written.is_within(reader) || !self.spend(PAIR_STEPS + written.nodes.len()) {
+            return;
         }
-        (part, part.view(graph))
+        let pair = Rc::new((reader, written.clone(), self.mode));
+        if !self.assumed.insert(pair.clone()) {
+            return;
+        }
+        self.trail.push(pair);
+
+        let read = self.case([reader]);
+        if self.is_circular(&read) || self.is_circular(written) {
+            let problem =
+                format!("the schema of {} refers to itself without entering a property or an item", self.subject());
+            return self.report("CHANGE_NOT_COMPARABLE", problem, "remove the circular $ref");
+        }
+        if read.nodes.contains(&NOTHING) {
+            return self.report(
+                "TYPE_CHANGED",
+                "the reader accepts no value here".to_owned(),
+                "keep the old subschema",
+            );
+        }
+        self.nested(|it| read.nodes.difference(&written.nodes).for_each(|part| it.compare_keywords(*part, written)));
     }
 
-    /// Whether the subschema accepts any value.
-    fn is_open(&mut self, graph: &'a Graph, node: NodeId) -> bool {
-        matches!(self.resolve(Part::whole(node), graph).1, View::Anything)
-    }
-
-    fn compare_views(&mut self, (reader, reads): (Part<'a>, View<'a>), (writer, writes): (Part<'a>, View<'a>)) {
-        match (reads, writes) {
-            (View::Anything, _) | (_, View::Nothing) => {}
-            (View::Nothing, View::Anything | View::Plain(_)) => {
-                self.report("TYPE_CHANGED", "the reader accepts no value here".to_owned(), "keep the old subschema");
-            }
-            (View::All(parts), _) => parts.into_iter().for_each(|it| self.compare(it, writer)),
-            (View::Union("oneOf", parts), View::Union("anyOf", _)) => {
-                // The writer's anyOf can be nested in a oneOf, and then has a counterpart among the reader's alternatives.
-                if parts.into_iter().any(|part| self.attempt(|it| it.compare(part, writer)).is_empty()) {
-                    return;
-                }
-                let problem = "the reader has oneOf where the writer has anyOf".to_owned();
-                self.report("COMBINED_TYPE_CHANGED", problem, "keep anyOf");
-            }
-            (_, View::Union(_, parts)) => parts.into_iter().for_each(|it| self.compare(reader, it)),
-            (reads, View::All(parts)) => {
-                let alternatives = if let View::Union(_, it) = reads { it } else { Vec::new() };
-                let pairs = parts.into_iter().map(|it| (reader, it));
-                self.require_one(pairs.chain(alternatives.into_iter().map(|it| (it, writer))).collect());
-            }
-            (View::Union(_, parts), _) => self.require_one(parts.into_iter().map(|it| (it, writer)).collect()),
-            (View::Plain(reads), View::Plain(writes)) => self.compare_plain(reads, writes),
-            (View::Plain(reads), View::Anything) => {
-                self.compare_plain(reads, Plain { node: &self.writer.nodes[ANYTHING], kind: None });
-            }
-        }
-    }
-
-    /// Requires that one of the pairs is compatible. Otherwise it reports the first pair whose types agree, as the likely counterpart.
-    fn require_one(&mut self, pairs: Vec<(Part<'a>, Part<'a>)>) {
-        let mut closest = None;
-        for (reader, writer) in pairs {
-            let found = self.attempt(|it| it.compare(reader, writer));
-            let Some(first) = found.first() else { return };
-            if closest.is_none() && (first.kind != "TYPE_CHANGED" || first.path != self.path_text()) {
-                closest = Some(found);
-            }
-        }
-
-        match closest {
-            Some(found) => self.found.extend(found.into_iter().take(self.room())),
-            None => {
-                let problem = format!("the reader accepts fewer types for {} than the writer", self.subject());
-                self.report("SUM_TYPE_NARROWED", problem, "keep every alternative; you can only add new ones");
-            }
-        }
+    /// Whether the subschema accepts all values of the case, under `mode`.
+    fn includes(&mut self, mode: Mode, reader: NodeId, written: &Case) -> bool {
+        let outer = replace(&mut self.mode, mode);
+        let found = self.attempt(|it| it.compare(reader, written));
+        self.mode = outer;
+        found.is_empty()
     }
 
     /// Runs a comparison that is allowed to fail, and returns what it found instead of reporting it.
     fn attempt(&mut self, compare: impl FnOnce(&mut Self)) -> Vec<Incompatibility> {
-        let (earlier, trail_length) = (std::mem::take(&mut self.found), self.trail.len());
+        let (earlier, queue, path, trail_length) =
+            (take(&mut self.found), take(&mut self.queue), self.path, self.trail.len());
         compare(self);
-        let found = std::mem::replace(&mut self.found, earlier);
+        self.drain(1);
+        (self.queue, self.path) = (queue, path);
+
+        let found = replace(&mut self.found, earlier);
         if !found.is_empty() {
             for pair in self.trail.drain(trail_length..) {
                 self.assumed.remove(&pair);
@@ -225,99 +217,69 @@ impl<'a> Comparison<'a> {
         found
     }
 
-    fn compare_plain(&mut self, reader: Plain<'a>, writer: Plain<'a>) {
-        if reader.kind != writer.kind && reader.node.is_connect_bytes && writer.node.is_connect_bytes {
+    fn nested(&mut self, compare: impl FnOnce(&mut Self)) {
+        if self.nesting == NESTING_MAX {
+            self.steps = COMPARISON_STEPS_MAX + 1;
             return;
         }
-        // Other registries take a schema that has properties for an object, so the reader can spell that out.
-        let implied = reader.kind.filter(|it| *it == "object" && writer.node.maps.contains_key("properties"));
-        let writer = Plain { kind: writer.kind.or(implied), ..writer };
-        if !self.compare_types(reader.kind, writer.kind) {
-            return;
-        }
-        self.compare_enums(reader.node, writer.node);
-        self.compare_negations(reader.node, writer.node);
-
-        // A keyword applies only to values of its own type.
-        let applies = |kinds: &[&str]| writer.kind.is_none_or(|it| kinds.contains(&it));
-        if applies(&["string"]) {
-            self.compare_strings(reader.node, writer.node);
-        }
-        if applies(&["number", "integer"]) {
-            self.compare_numbers(reader.node, writer.node);
-        }
-        if applies(&["array"]) {
-            self.compare_arrays(reader.node, writer.node);
-        }
-        if applies(&["object"]) {
-            self.compare_objects(reader.node, writer.node);
-        }
+        self.nesting += 1;
+        compare(self);
+        self.nesting -= 1;
     }
 
-    /// The reader may exclude only what the writer excludes, so the subschemas of `not` are compared with their roles exchanged.
-    fn compare_negations(&mut self, reader: &Node, writer: &Node) {
-        let Some(&excluded) = reader.single.get("not") else { return };
-        let also_excluded = writer.single.get("not").copied().unwrap_or(NOTHING);
-
-        self.exchange();
-        let found = self.attempt(|it| it.compare(Part::whole(also_excluded), Part::whole(excluded)));
-        self.exchange();
-
-        if !found.is_empty() {
-            let problem = format!("the reader's `not` excludes more values of {}", self.subject());
-            self.report("NOT_TYPE_EXTENDED", problem, "exclude no more than before");
+    /// Charges for reading the nodes. The first visit of each is free, because that work is linear in the size of the schemas.
+    fn visit(&mut self, reader: NodeId, written: &Case) -> bool {
+        // A name of the reader is looked up in each of the writer's nodes.
+        let mut steps = self.node(reader).cost * written.nodes.len().saturating_sub(1) / 4;
+        for &id in written.nodes.iter().chain([&reader]) {
+            steps += if replace(&mut self.is_visited[id], true) { self.node(id).cost } else { 0 };
         }
-    }
-
-    fn exchange(&mut self) {
-        std::mem::swap(&mut self.reader, &mut self.writer);
-        self.is_exchanged = !self.is_exchanged;
-    }
-
-    /// Compares two subschemas at `steps` below the current path.
-    fn descend(&mut self, steps: &[&'a str], reader: NodeId, writer: NodeId) {
-        self.path.extend(steps);
-        self.compare(Part::whole(reader), Part::whole(writer));
-        self.path.truncate(self.path.len() - steps.len());
+        self.spend(1 + steps)
     }
 
     /// Counts work, and returns whether the comparison can continue.
     fn spend(&mut self, steps: usize) -> bool {
-        self.steps += steps;
+        self.steps = self.steps.saturating_add(steps);
         self.steps <= COMPARISON_STEPS_MAX
     }
 
     fn report(&mut self, kind: &'static str, problem: String, remedy: &str) {
-        if !self.spend(0) {
-            return;
-        }
-        let path = self.path_text();
-        self.spend(1 + (path.len() + problem.len()) / 64);
-        if self.room() > 0 {
-            self.found.push(Incompatibility { kind, path, problem, remedy: remedy.to_owned() });
+        if self.spend(1 + problem.len() / 64) && self.found.len() < INCOMPATIBILITIES_MAX {
+            let path = self.path_text();
+            self.spend(path.len() / 16);
+            self.adopt([Incompatibility { kind, path, problem, remedy: remedy.to_owned() }]);
         }
     }
 
-    fn room(&self) -> usize {
-        INCOMPATIBILITIES_MAX.saturating_sub(self.found.len())
+    /// Reports what an attempt has found.
+    fn adopt(&mut self, found: impl IntoIterator<Item = Incompatibility>) {
+        for incompatibility in found {
+            if self.found.len() < INCOMPATIBILITIES_MAX && !self.found.contains(&incompatibility) {
+                self.found.push(incompatibility);
+            }
+        }
+    }
+
+    /// The steps of the current path, last one first.
+    fn steps_back(&self) -> impl Iterator<Item = &'a str> {
+        std::iter::successors(self.path, |it| self.paths[*it].0).map(|it| self.paths[it].1)
     }
 
     fn path_text(&self) -> String {
         // A recursive schema can repeat a very long name at every level.
-        let steps: Vec<&str> = self
-            .path
-            .iter()
-            .map(|it| it.char_indices().nth(STEP_CHARS_MAX).map_or(*it, |(end, _)| &it[..end]))
-            .collect();
+        let shortened = |it: &'a str| it.char_indices().nth(STEP_CHARS_MAX).map_or(it, |(end, _)| &it[..end]);
+        let mut steps: Vec<&str> = self.steps_back().map(shortened).collect();
+        steps.reverse();
         format!("#/{}", steps.join("/"))
     }
 
     /// What the current path describes, for a message.
     fn subject(&self) -> String {
-        match self.path[..] {
-            [] => "the document".to_owned(),
-            [.., "properties", name] => format!("the property {name:?}"),
-            [.., last] => format!("`{last}`"),
+        let mut steps = self.steps_back();
+        match (steps.next(), steps.next()) {
+            (None, _) => "the document".to_owned(),
+            (Some(name), Some("properties")) => format!("the property {name:?}"),
+            (Some(last), _) => format!("`{last}`"),
         }
     }
 }

@@ -1,31 +1,31 @@
-//! How cargo is called for what `cargo xtask test` runs: one profile and one folder for all of it, so that nothing is built twice.
+//! Invokes cargo for `cargo xtask test`, with one profile and one target directory so that nothing is built twice.
 //!
-//! Builds that differ from the product by a flag (planted bugs, loom, shuttle, the address sanitizer) get the flag through a wrapper
-//! around rustc that cargo calls for the workspace's own crates only. So they share all dependencies with the product; cargo keeps
-//! their crates apart from the product's, and what they link lies in a folder of its own.
+//! Variant builds (planted bugs, loom, shuttle, the address sanitizer) get their flags from a rustc wrapper that cargo
+//! applies only to workspace crates. They therefore share all dependencies with the regular build. Cargo keeps their
+//! crates separate, and their linked binaries go to a separate directory.
 
 use crate::check::run;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// A build of the workspace with more flags than the product has.
+/// A build of the workspace with additional compiler flags.
 #[derive(Clone, Copy)]
 pub(crate) struct Variant {
-    /// Its folder in `target/`.
+    /// The variant's directory in `target/`.
     pub(crate) name: &'static str,
     flags: &'static str,
 }
 
-/// Has the bugs that the simulator and the rigs must notice. One of them is there when it is switched on, never by itself.
+/// Includes the planted bugs that the simulator and the rigs must detect. Each is inactive unless explicitly enabled.
 pub(crate) const PLANTED: Variant = Variant { name: "planted", flags: "--cfg planted" };
-/// The same for a node that lives for seconds. Like those below it is not optimized, which would take longer than it runs.
+/// The same for a short-lived node. Unoptimized, because optimizing would take longer than the run.
 pub(crate) const PLANTED_NODE: Variant = Variant { name: "planted", flags: "--cfg planted -Copt-level=0" };
-/// Atomics, cells and counts are loom's.
+/// Uses loom's atomics, cells and reference counts.
 pub(crate) const LOOM: Variant = Variant { name: "loom", flags: "--cfg loom -Copt-level=0" };
-/// They are shuttle's.
+/// Uses shuttle's equivalents.
 pub(crate) const SHUTTLE: Variant = Variant { name: "shuttle", flags: "--cfg shuttle -Copt-level=0" };
-/// Every access of our crates to memory is checked.
+/// Checks every memory access in the workspace's crates.
 pub(crate) const ADDRESS: Variant =
     Variant { name: "address-sanitizer", flags: "-Zsanitizer=address --cfg asan -Copt-level=0" };
 /// The sources of the previous release. Without a flag of their own, cargo would mistake their crates for this checkout's.
@@ -44,11 +44,11 @@ impl Variant {
         run(root, "cargo", args, &[&env, more_env].concat())
     }
 
-    /// The wrapper's name says its flags, because cargo tells builds apart by the name.
+    /// The wrapper's name encodes its flags, because cargo distinguishes builds by that name.
     fn wrapper(self, target: &Path) -> Result<PathBuf, String> {
         let folder = target.join("wrappers");
         let path = folder.join(self.flags.replace(' ', "-"));
-        // A flag with -Z is no stable one; the compiler is the project's all the same, not another version.
+        // -Z flags are unstable. RUSTC_BOOTSTRAP enables them without switching to another toolchain.
         let unstable = if self.flags.contains("-Z") { "env RUSTC_BOOTSTRAP=1 " } else { "" };
         let text = format!("#!/bin/sh\nexec {unstable}\"$@\" {}\n", self.flags);
         if fs::read_to_string(&path).is_ok_and(|there| there == text) {

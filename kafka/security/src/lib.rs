@@ -1,7 +1,7 @@
-//! Who is at the other end, and that nobody listens in between: [`tls`] and [`sasl`], from Kafka's settings, for both sides.
+//! Authentication and encryption for clients and servers: [`tls`] and [`sasl`], configured by Kafka's settings.
 //!
-//! [`listener`] is what a broker asks of its clients, [`client`] what a client shows to a broker. [`acl`] has the rules of who may do what.
-//! Files are read, and servers asked, only by functions that say that they block: shards call none of them.
+//! [`listener`] configures the broker side and [`client`] the client side. [`acl`] implements authorization. Only
+//! functions that are documented as blocking read files or contact servers, and shards never call them.
 
 pub mod acl;
 pub mod client;
@@ -27,7 +27,7 @@ pub mod internal {
     pub use crate::http::http_agent;
 }
 
-/// A value that no log line shows.
+/// A value that is redacted in logs.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret<T>(pub T);
 
@@ -37,7 +37,7 @@ impl<T> fmt::Debug for Secret<T> {
     }
 }
 
-/// Whether two secrets are the same, in a time that tells neither where they differ nor how long the other one is.
+/// Compares two secrets. The timing reveals neither where they differ nor the length of the other secret.
 pub fn is_same(one: &[u8], other: &[u8]) -> bool {
     let [one, other] = [one, other].map(|bytes| digest::digest(&digest::SHA256, bytes));
     constant_time::verify_slices_are_equal(one.as_ref(), other.as_ref()).is_ok()
@@ -48,19 +48,19 @@ pub fn derive(key: &[u8], purpose: &[u8]) -> Vec<u8> {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA512, key), purpose).as_ref().to_vec()
 }
 
-/// Bytes that nobody can guess. They are the kernel's: aws-lc's generator takes 60 ms for its first, which every start would wait for.
+/// Returns cryptographically secure random bytes from the kernel. aws-lc's generator would add 60 ms to every start.
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     assert!(getrandom::fill(&mut bytes).is_ok(), "the kernel has random bytes once it has booted");
     bytes
 }
 
-/// So many letters and digits out of at least as many `bytes`. Kafka's nonces and salts look like this.
+/// Maps the first `len` of `bytes` to letters and digits, the format of Kafka's nonces and salts.
 pub fn word(bytes: &[u8], len: usize) -> String {
     bytes.iter().take(len).filter_map(|byte| char::from_digit(u32::from(byte % 36), 36)).collect()
 }
 
-/// What a peer has chosen, fit for a line of a log.
+/// Sanitizes a peer's text for logging: truncates it and replaces control characters.
 pub fn printable(text: &str) -> String {
     text.chars().take(256).map(|c| if c.is_control() { '?' } else { c }).collect()
 }

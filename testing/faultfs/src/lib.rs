@@ -1,11 +1,12 @@
-//! A file system in user space over an ordinary folder, with faults that a test switches while a real program runs on it:
-//! failing, lying and losing syncs, torn and short writes, no space, read errors, flipped bits, slow and stuck operations.
-//! It sits below io_uring and direct I/O, where no interposed library and no tracer sees anything.
+//! A FUSE file system over an ordinary directory, with faults that a test toggles while a real program runs on it:
+//! syncs that fail, falsely succeed or lose data, torn and short writes, a full disk, read errors, flipped bits, and
+//! slow or stuck operations. It sits below io_uring and direct I/O, which interposed libraries and tracers cannot
+//! intercept.
 //!
-//! Every read and write reaches it; the kernel caches nothing. It keeps what each file was at its last sync, so that a
-//! failed sync can drop its data as page caches do, and [`FaultFs::cut_power`] can take back what no sync covered. What
-//! is deliberately absent: names that a power cut takes back (the simulated disk and loop devices have those), hard
-//! and symbolic links, extended attributes, memory maps that are written. Locks are the kernel's own.
+//! The kernel caches nothing, so every read and write reaches it. It tracks each file's content at its last sync, so
+//! that a failed sync can drop data as a page cache does, and [`FaultFs::cut_power`] can discard unsynced data. It
+//! deliberately omits the loss of directory entries on power failure (the simulated disk and loop devices cover that),
+//! hard and symbolic links, extended attributes and writable memory maps. The kernel handles locks.
 //!
 //! Needs Linux, root and `/dev/fuse`.
 
@@ -31,7 +32,7 @@ pub struct FaultFs {
     session: Option<fuser::BackgroundSession>,
 }
 
-/// Why it could not be mounted, in words for whoever runs the tests.
+/// Why mounting failed, with a message for the person running the tests.
 #[derive(Debug)]
 pub struct MountError {
     point: PathBuf,
@@ -48,7 +49,7 @@ impl std::fmt::Display for MountError {
 impl std::error::Error for MountError {}
 
 impl FaultFs {
-    /// Shows the folder `backing` at `point`, which is made if it is missing.
+    /// Mounts the directory `backing` at `point`, which is created if missing.
     pub fn mount(backing: &Path, point: &Path) -> Result<FaultFs, MountError> {
         let core = Arc::new(Core::new(backing.to_owned()));
         let served = Served(Arc::clone(&core));
@@ -63,8 +64,8 @@ impl FaultFs {
         &self.point
     }
 
-    /// From now on `fault` befalls every operation of that kind on paths that fit `pattern`, until it is lifted. Paths are
-    /// relative to the mount; `*` stands for any characters.
+    /// Injects `fault` into every operation of this kind on paths that match `pattern`, until the rule is lifted. Paths
+    /// are relative to the mount point; `*` matches any characters.
     pub fn inject(&self, kind: OpKind, pattern: &str, fault: Fault) -> RuleId {
         self.core.rules.add(kind, pattern, fault, None)
     }
@@ -74,27 +75,27 @@ impl FaultFs {
         self.core.rules.add(kind, pattern, fault, Some(1))
     }
 
-    /// Ends a rule; what was stuck by it goes on.
+    /// Removes a rule and resumes the operations that it blocked.
     pub fn lift(&self, rule: RuleId) {
         self.core.rules.lift(rule);
     }
 
-    /// Ends every rule.
+    /// Removes all rules.
     pub fn lift_all(&self) {
         self.core.rules.lift_all();
     }
 
-    /// How many operations a rule has struck, also after it was lifted.
+    /// How many operations a rule has affected. Remains available after the rule is lifted.
     pub fn struck(&self, rule: RuleId) -> u64 {
         self.core.rules.struck(rule)
     }
 
-    /// Files may grow by this many bytes together, and then there is no space; `None` ends that.
+    /// Limits the total growth of files to `bytes`, after which the disk is full. `None` removes the limit.
     pub fn set_room(&self, bytes: Option<u64>) {
         self.core.room.set(bytes);
     }
 
-    /// The power fails: every file is again what it was at its last sync. For when no program runs on the file system.
+    /// Simulates a power failure: every file reverts to its last sync. No program may be using the file system.
     pub fn cut_power(&self) -> io::Result<()> {
         self.core.cut_power()
     }
@@ -102,12 +103,12 @@ impl FaultFs {
 
 impl Drop for FaultFs {
     fn drop(&mut self) {
-        // What is stuck would keep its process, and so the mount, for ever.
+        // A stuck operation would keep its process, and therefore the mount, alive.
         self.lift_all();
         if let Some(session) = self.session.take()
             && session.umount_and_join().is_err()
         {
-            // Somebody still has a file open: it goes when they do.
+            // A file is still open: unmount lazily, when it is closed.
             let _ = std::process::Command::new("umount").arg("-l").arg(&self.point).status();
         }
     }

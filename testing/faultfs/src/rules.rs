@@ -1,12 +1,12 @@
-//! What goes wrong, where, and how often: the rules that a test adds and lifts while a program runs on the file system.
-//! What a fault does to a file is the business of `serve` and `file`.
+//! Fault injection rules, which a test adds and removes while a program runs on the file system. `serve` and `file`
+//! apply the faults.
 
 use crate::lock;
 use std::path::Path;
 use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
-/// Longest that an operation is stuck.
+/// Maximum time for which an operation is stuck.
 const STUCK_MAX: Duration = Duration::from_secs(30);
 
 /// The kinds of operations that a rule can name.
@@ -29,20 +29,20 @@ pub enum OpKind {
     FreeSpace,
 }
 
-/// What happens to an operation instead of what it asked for.
+/// A fault to inject into an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// Fails with this errno and does nothing.
     Fails(i32),
-    /// A write of which the first half happens, and which fails with this errno all the same.
+    /// Writes the first half of the data, then fails with this errno.
     Torn(i32),
-    /// A sync that fails with this errno, while everything it should have made durable is gone: the file reads as it was
-    /// at the last sync that worked, and the next sync succeeds. So page caches behave.
+    /// A sync fails with this errno and discards the unsynced data, as a page cache does. The file reverts to its last
+    /// successful sync, and the next sync succeeds.
     LosesUnsynced(i32),
-    /// A sync that says it worked and makes nothing durable: what it covered goes with the next
+    /// A sync reports success but makes nothing durable. The data is lost at the next
     /// [`cut_power`](crate::FaultFs::cut_power).
     Lies,
-    /// A write or read of at most this many bytes, which says so.
+    /// A short read or write of at most this many bytes.
     Short(usize),
     /// A read in which a bit of the file's byte `at` is flipped; nothing happens to reads of other bytes.
     Flips {
@@ -51,14 +51,14 @@ pub enum Fault {
         /// Which bit, from 0 to 7.
         bit: u8,
     },
-    /// Goes on as usual after this time.
+    /// Proceeds normally after this delay.
     Slow(Duration),
-    /// Goes on as usual once the rule is lifted, or after half a minute: a process that waits for its disk cannot even be
-    /// killed, so a test that fails before it lifts the rule would never end.
+    /// Proceeds normally once the rule is lifted, or after 30 seconds. A process that waits for its disk cannot be
+    /// killed, so without the timeout a test that fails before lifting the rule would hang.
     Stuck,
 }
 
-/// Names a rule until it is lifted.
+/// Identifies a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RuleId(usize);
 
@@ -67,18 +67,18 @@ struct Rule {
     kind: OpKind,
     pattern: String,
     fault: Fault,
-    /// How often it still strikes; `None`: until it is lifted.
+    /// How many more times the rule fires; `None` means until it is lifted.
     left: Option<u32>,
 }
 
-/// What befalls one operation.
+/// The faults selected for one operation.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Strike {
-    /// Goes on only after this time.
+    /// Delays the operation by this time.
     pub(crate) delay: Option<Duration>,
-    /// Goes on only once that rule is lifted.
+    /// Blocks the operation until this rule is lifted.
     pub(crate) until_lifted: Option<RuleId>,
-    /// What it does then.
+    /// The fault to apply after any wait.
     pub(crate) fault: Option<Fault>,
 }
 
@@ -121,12 +121,12 @@ impl Rules {
         self.changed.notify_all();
     }
 
-    /// How many operations a rule has struck, also after it was lifted.
+    /// How many operations a rule has affected. Remains available after the rule is lifted.
     pub(crate) fn struck(&self, id: RuleId) -> u64 {
         lock(&self.book).struck.get(id.0).copied().unwrap_or(0)
     }
 
-    /// What the rules have for an operation on `path`: one delay and one other fault, each the oldest that fits.
+    /// Selects at most one delay and one other fault for an operation on `path`, each from the oldest matching rule.
     pub(crate) fn strike(&self, kind: OpKind, path: &Path) -> Strike {
         let mut book = lock(&self.book);
         let Book { rules, struck } = &mut *book;
@@ -148,10 +148,10 @@ impl Rules {
         strike
     }
 
-    /// Blocks until a rule is lifted, or has been stuck long enough.
+    /// Blocks until the rule is lifted or [`STUCK_MAX`] has elapsed.
     pub(crate) fn wait_until_lifted(&self, id: RuleId) {
         let is_there = |book: &mut Book| book.rules.iter().any(|rule| rule.id == id);
-        // Either way the operation goes on, so there is nothing to tell the two ends apart for.
+        // The operation proceeds in either case, so a timeout needs no handling.
         drop(self.changed.wait_timeout_while(lock(&self.book), STUCK_MAX, is_there));
     }
 }

@@ -1,4 +1,4 @@
-//! The kernel's questions and our answers: each is passed on to the folder underneath unless a rule strikes it.
+//! Handles FUSE requests. Each is forwarded to the backing directory unless a rule injects a fault.
 
 use crate::file::{Backed, Room};
 use crate::rules::{Fault, OpKind, Rules, Strike};
@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
-/// The kernel asks again each time: files change underneath when a sync loses its data.
+/// Disables kernel caching, because backing files change when a sync loses its data.
 const TTL: Duration = Duration::ZERO;
 /// Largest write that the kernel sends in one piece, in bytes.
 const WRITE_MAX: u32 = 1 << 20;
@@ -35,14 +35,14 @@ pub(crate) struct Core {
 /// Name, number and kind of an entry.
 type Entry = (OsString, u64, FileType);
 
-/// What each open folder held when it was first read: a folder that changes meanwhile must not shift what follows.
+/// A snapshot of each open directory from its first read, so that concurrent changes do not shift later entries.
 #[derive(Default)]
 struct Listings {
     open: HashMap<u64, Arc<Vec<Entry>>>,
     last: u64,
 }
 
-/// What the kernel's thread holds.
+/// The state owned by the FUSE session thread.
 pub(crate) struct Served(pub(crate) Arc<Core>);
 
 impl Core {
@@ -153,7 +153,7 @@ impl Core {
         let file = match open {
             Some(file) => file,
             None => {
-                // By path: opened for a moment, and kept for its memory of what is not durable.
+                // The request has no handle: open the file briefly. Its entry is kept because it tracks unsynced data.
                 self.open(number, Strike::default())?;
                 let file = self.file(number)?;
                 self.tree().let_go(number);
@@ -192,7 +192,7 @@ impl Core {
         Ok(())
     }
 
-    /// What the folder behind a handle held when it was read from its start.
+    /// Returns the snapshot taken when the directory handle was last read from its start.
     fn listing(&self, handle: u64, number: u64, from_start: bool, strike: Strike) -> io::Result<Arc<Vec<Entry>>> {
         fails(strike)?;
         let known = lock(&self.listings).open.get(&handle).filter(|_| !from_start).cloned();
@@ -206,7 +206,7 @@ impl Core {
         }
     }
 
-    /// Everything in a folder, with the two names that every folder has.
+    /// Lists a directory, including `.` and `..`.
     fn list(&self, number: u64) -> io::Result<Vec<Entry>> {
         let path = self.tree().path(number);
         let mut entries: Vec<Entry> =
@@ -250,8 +250,8 @@ fn attr_of(number: u64, metadata: &Metadata) -> io::Result<FileAttr> {
 }
 
 impl Served {
-    /// Answers with what `act` gives once the rules let it: at once on the kernel's thread, or later on one of its own, so
-    /// that what is slow or stuck holds up nothing else.
+    /// Runs `act` when the rules allow: immediately on the session thread, or later on a separate thread, so that a
+    /// slow or stuck operation does not block others.
     fn run(&self, kind: OpKind, path: &Path, act: impl FnOnce(&Core, Strike) + Send + 'static) {
         let strike = self.0.rules.strike(kind, path);
         if !strike.waits() {
@@ -270,7 +270,7 @@ impl Served {
     }
 }
 
-/// Answers an operation that gives nothing back.
+/// Replies to an operation that returns no data.
 fn done(result: io::Result<()>, reply: ReplyEmpty) {
     match result {
         Ok(()) => reply.ok(),
@@ -287,7 +287,7 @@ fn entry(result: io::Result<FileAttr>, reply: ReplyEntry) {
 
 impl fuser::Filesystem for Served {
     fn init(&mut self, _req: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // Older kernels take less, and then writes come in more pieces.
+        // Older kernels have a lower limit and split writes further.
         let _ = config.set_max_write(WRITE_MAX);
         let _ = config.add_capabilities(InitFlags::FUSE_PARALLEL_DIROPS);
         Ok(())
@@ -330,7 +330,7 @@ impl fuser::Filesystem for Served {
             Some(len) => self.run(OpKind::SetLen, &self.path(ino), move |core, strike| {
                 answer(core, core.set_len(ino.0, len, strike));
             }),
-            // Modes, owners and times are taken note of by nobody here.
+            // Changes of mode, owner and times are ignored.
             None => answer(&self.0, Ok(())),
         }
     }

@@ -1,5 +1,5 @@
-//! What a log's folder and a data folder hold beside the batches: sealed files, Kafka's text files, names, and what
-//! `ringlog dump-log` makes of any of them.
+//! Fuzz targets for everything in a log directory except batches: sealed files, Kafka's text files, file names, and
+//! `ringlog dump-log` on any of them.
 
 use engine::io::sim::SimWorld;
 use engine::log::testing::{self as parsers, Judged};
@@ -12,11 +12,11 @@ use std::sync::LazyLock;
 
 use crate::meter::unmeasured;
 
-/// Memory of a dump: a megabyte of file at a time, and the plain records of one batch, twice while they grow.
+/// The memory limit of a dump: 1 MiB of the file, plus one batch's uncompressed records, twice while the buffer grows.
 pub const DUMP_BYTES_MAX: usize = 24 << 20;
 
-/// The file as it came, or the rest inside an envelope whose checksum is right, of today's version or the first: the first
-/// byte says which.
+/// The first byte selects whether the rest is used as is, or wrapped in an envelope of the current or the first version
+/// with a valid checksum.
 fn enveloped(kind: u8, data: &[u8]) -> Option<Vec<u8>> {
     let (&choice, rest) = data.split_first()?;
     Some(match choice % 3 {
@@ -26,7 +26,7 @@ fn enveloped(kind: u8, data: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
-/// A sealed index. What is believed stays inside its bounds and comes back from what is written.
+/// A sealed index. An accepted index stays within its bounds and survives a round trip.
 pub fn index(data: &[u8]) {
     let Some(file) = enveloped(0, data) else { return };
     let Ok(index) = parsers::index(&file) else { return };
@@ -50,7 +50,7 @@ pub fn checkpoint(data: &[u8]) {
     });
 }
 
-/// A snapshot's envelope: what opens is what was sealed.
+/// A snapshot's envelope. The payload survives a round trip.
 pub fn snapshot(data: &[u8]) {
     let Some(file) = enveloped(1, data) else { return };
     let Ok(payload) = parsers::snapshot(&file) else { return };
@@ -62,7 +62,7 @@ pub fn snapshot(data: &[u8]) {
     });
 }
 
-/// What vouches for Kafka's small files: a seal, or a copy.
+/// The files that protect Kafka's small files against corruption: seals and copies.
 pub fn seal(data: &[u8]) {
     if let Some(file) = enveloped(3, data)
         && let Ok(Some(again)) = parsers::topic_seal(&file)
@@ -79,8 +79,8 @@ pub fn seal(data: &[u8]) {
     }
 }
 
-/// A data folder, of which one file is anything: the first byte says which. What verification says of it, it says again,
-/// and it changes nothing.
+/// A log directory in which one file, selected by the first byte, has arbitrary content. Verification must be
+/// repeatable and must not modify anything.
 pub fn verified(data: &[u8]) {
     let Some((&choice, content)) = data.split_first() else { return };
     let world = SimWorld::new(1);
@@ -106,7 +106,7 @@ const FOLDER_FILES: [&str; 6] = [
     "meta.properties",
 ];
 
-/// Each of [`FOLDER_FILES`] as a node would leave it, but for the index, which a single segment has not.
+/// Each of [`FOLDER_FILES`] as a node would write it, except the index, which a single segment lacks.
 fn sound_folder() -> [(&'static str, Vec<u8>); 6] {
     let uid = [7; 16];
     let entry = CheckpointEntry { uid, partition: 0, start: 0, durable: 9, active_bytes: 0, header_proof: None };
@@ -135,7 +135,7 @@ fn findings(world: &SimWorld) -> String {
     io.block_on(async move { format!("{:?}", verify(&task_io, Path::new("/data")).await) }, |_| {})
 }
 
-/// Kafka's text files: the first byte says which.
+/// Kafka's text files. The first byte selects the file.
 pub fn text(data: &[u8]) {
     let Some((&choice, bytes)) = data.split_first() else { return };
     let Ok(text) = std::str::from_utf8(bytes) else { return };
@@ -163,7 +163,7 @@ pub fn text(data: &[u8]) {
     }
 }
 
-/// The name of a file in a log's folder, and of a log's folder.
+/// The name of a partition directory or of a file in it.
 pub fn name(data: &[u8]) {
     let Ok(name) = std::str::from_utf8(data) else { return };
     if let Some((offset, ours)) = parsers::named_offset(name) {
@@ -177,7 +177,7 @@ pub fn name(data: &[u8]) {
     }
 }
 
-/// One step of recovery's walk, against the reader of batches: the first byte says how much of the file is left.
+/// Compares one step of the recovery scan with the batch parser. The first byte selects the remaining file size.
 pub fn step(data: &[u8]) {
     let Some((&left, bytes)) = data.split_first() else { return };
     let remaining = bytes.len() as u64 + [0, 1, 4096, u64::from(u32::MAX)][usize::from(left % 4)];
@@ -203,13 +203,13 @@ pub fn step(data: &[u8]) {
 
 static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(memory_dir);
 
-/// A folder in memory, gone with the process.
+/// A temporary directory, in memory if possible.
 pub(crate) fn memory_dir() -> tempfile::TempDir {
     let made = if Path::new("/dev/shm").is_dir() { tempfile::tempdir_in("/dev/shm") } else { tempfile::tempdir() };
     made.expect("a temporary directory")
 }
 
-/// `dump-log`: the first byte says what the file is called. It is shown to its end or to its first bad byte.
+/// `dump-log`. The first byte selects the file name. The dump ends at the end of the file or at its first corrupt byte.
 pub fn dumped(data: &[u8]) {
     let Some((&choice, content)) = data.split_first() else { return };
     let file =
@@ -255,7 +255,7 @@ pub fn indexes() -> Vec<Vec<u8>> {
     files.into_iter().flat_map(both).collect()
 }
 
-/// Checkpoints of no log and of some.
+/// Empty and non-empty checkpoints.
 #[must_use]
 pub fn checkpoints() -> Vec<Vec<u8>> {
     let header_proof = Some((3, 0xdead_beef));
@@ -264,7 +264,7 @@ pub fn checkpoints() -> Vec<Vec<u8>> {
     let files = [0, 1, 5].map(|logs| {
         parsers::checkpoint_file(&CheckpointFile { incarnation: 8, clean: logs == 1, entries: vec![entry; logs] })
     });
-    // The first of the two copies ends with its checksum, behind so many bytes of payload.
+    // The payload of the first of the two copies, whose length is in the header.
     let payload = |file: &[u8]| file[32..32 + usize::from(u16::from_le_bytes([file[16], file[17]]))].to_vec();
     let both = |file: Vec<u8>| [vec![[&[0], &file[..]].concat()], sealed_seeds(2, &payload(&file))].concat();
     files.into_iter().flat_map(both).collect()
@@ -286,7 +286,7 @@ pub fn seals() -> Vec<Vec<u8>> {
     [sealed_seeds(3, &payload), sealed_seeds(4, b"version=1\n")].concat()
 }
 
-/// Each file of a data folder as it should be, and half of it.
+/// Each file of a log directory, intact and truncated to half.
 #[must_use]
 pub fn data_folders() -> Vec<Vec<u8>> {
     let index = &indexes()[0][1..];
@@ -297,7 +297,7 @@ pub fn data_folders() -> Vec<Vec<u8>> {
     numbered.map(|(at, file)| [&[at as u8], &file[..]].concat()).collect()
 }
 
-/// Text files of Kafka's.
+/// Kafka's text files.
 #[must_use]
 pub fn texts() -> Vec<Vec<u8>> {
     let files: [(u8, &str); 7] = [
@@ -312,7 +312,7 @@ pub fn texts() -> Vec<Vec<u8>> {
     files.map(|(kind, text)| [&[kind], text.as_bytes()].concat()).into()
 }
 
-/// Names of files and folders.
+/// Names of files and directories.
 #[must_use]
 pub fn names() -> Vec<Vec<u8>> {
     let names = [
@@ -330,7 +330,7 @@ pub fn names() -> Vec<Vec<u8>> {
     names.map(|name| name.as_bytes().to_vec()).into()
 }
 
-/// Batches behind a byte that says how much of the file is left.
+/// Batches, prefixed by a byte that selects the remaining file size.
 #[must_use]
 pub fn steps() -> Vec<Vec<u8>> {
     let batches = crate::seeds::batches();
@@ -340,7 +340,7 @@ pub fn steps() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Files of each kind behind a byte that says which.
+/// Files of each kind, prefixed by a byte that selects the kind.
 #[must_use]
 pub fn dumps() -> Vec<Vec<u8>> {
     let file = |choice: u8, content: &[u8]| [&[choice], content].concat();

@@ -8,25 +8,25 @@ use engine::log::{DumpEnd, DumpError, dump};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-/// How a run over all files ended; of several files the worst counts.
+/// The outcome of a run. With several files, it is the worst of their outcomes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// Every byte is right.
+    /// No corruption was found.
     Sound,
-    /// A file has a bad byte.
+    /// A file is corrupt.
     Bad,
-    /// A file could not be shown.
+    /// A file could not be read or printed.
     Unreadable,
 }
 
 impl Outcome {
-    /// For scripts: 0, 1, 2.
+    /// The process exit code: 0, 1 or 2.
     pub fn exit_code(self) -> u8 {
         self as u8
     }
 }
 
-/// Prints every file; what is wrong with one is also said on stderr, and keeps no other from being shown.
+/// Prints every file. An error in one file is also reported on stderr, and does not stop the others.
 pub fn print_all(files: &[PathBuf]) -> Outcome {
     let mut worst = Outcome::Sound;
     let mut out = io::stdout().lock();
@@ -43,7 +43,7 @@ fn report(file: &Path, shown: io::Result<Option<String>>) -> Option<Outcome> {
     let (outcome, reason) = match shown {
         Ok(None) => return Some(Outcome::Sound),
         Ok(Some(reason)) => (Outcome::Bad, reason),
-        // A reader that has seen enough, such as head, is no failure.
+        // A closed pipe, as with `head`, is not an error.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return None,
         Err(error) => (Outcome::Unreadable, error.to_string()),
     };
@@ -51,7 +51,7 @@ fn report(file: &Path, shown: io::Result<Option<String>>) -> Option<Outcome> {
     Some(outcome)
 }
 
-/// Prints one file; what is wrong in it.
+/// Prints one file. Returns a description of its first corruption, if any.
 pub fn one(file: &Path, out: &mut dyn Write) -> io::Result<Option<String>> {
     match dump(file, true, out) {
         Ok(DumpEnd::Good) => Ok(None),

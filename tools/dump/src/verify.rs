@@ -1,6 +1,6 @@
-//! `ringlog verify`: proves every byte that a stopped node's data folders depend on; and `ringlog accept-loss`, the way on for a
-//! partition of which acknowledged records are missing. What is proven and written is the engine's; here are the lock that keeps a node
-//! from starting meanwhile, the words, and the exit code.
+//! `ringlog verify` checks the log directories of a stopped node. `ringlog accept-loss` makes a partition usable again
+//! after acknowledged records were lost. The engine does the verification and the writes. This module holds the lock
+//! that prevents a node from starting meanwhile, prints the results and chooses the exit code.
 
 use crate::Outcome;
 use cli::progress::{Progress, ProgressMode, counted};
@@ -20,10 +20,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// Whose folder it is, as Kafka calls it.
+/// The lock file of a log directory, named as in Kafka.
 const LOCK: &str = ".lock";
 
-/// Proves every folder, prints what is wrong and a line with counts for each; of several folders the worst counts.
+/// Verifies each log directory and prints its findings and a summary line. Returns the worst outcome.
 pub fn verify_all(dirs: &[PathBuf]) -> Outcome {
     worst_of(dirs, verify_one)
 }
@@ -51,7 +51,7 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     let read = stopped::run(async move |io| Ok((verify(io, &path).await, metadata_log::verify(io, &path).await)));
     let (verified, of_metadata) = read.map_err(|error| error.to_string())?;
     let mut verified = verified.map_err(|error| format!("cannot be listed: {error}"))?;
-    // `accept-loss` is no way on for these.
+    // `accept-loss` cannot repair the metadata log, so advise restoring the file.
     let is_metadata =
         |finding: &&mut Finding| finding.file.parent().is_some_and(|dir| dir.ends_with(metadata_log::FOLDER));
     for finding in
@@ -80,7 +80,7 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
         });
     }
     drop(progress);
-    // A reader that has seen enough, such as head, is no failure.
+    // A closed pipe, as with `head`, is not an error.
     let _ = print(dir, &verified, begin.elapsed().as_secs_f64());
     Ok(match (verified.unreadable, verified.findings.is_empty()) {
         (true, _) => Outcome::Unreadable,
@@ -89,13 +89,13 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
     })
 }
 
-/// Gives up what is missing of these partitions, by their folders, or these lost journals, and says what that was. The
-/// outcome is sound only if the partitions work afterwards.
+/// Accepts the loss of the missing records of these partition directories or lost journals, and prints the lost
+/// offsets. The outcome is sound only if the partitions work afterwards.
 pub fn accept_all(folders: &[PathBuf]) -> Outcome {
     accept_each(folders, Mode::Apply)
 }
 
-/// Prints what [`accept_all`] would give up, and changes nothing.
+/// Prints the offsets whose loss [`accept_all`] would accept, and changes nothing.
 pub fn preview_all(folders: &[PathBuf]) -> Outcome {
     accept_each(folders, Mode::DryRun)
 }
@@ -130,7 +130,7 @@ fn accept_journal(journal: &Path, mode: Mode) -> Result<Outcome, String> {
     let others = log_dirs::remembered(data);
     let _others_held = others.iter().map(|other| lock(other)).collect::<Result<Vec<_>, _>>()?;
     for other in others.iter().filter(|_| mode == Mode::Apply) {
-        // Its journal may have the creation of a partition. One that is lost too is given up in its turn.
+        // Its journal may record the creation of a partition. If that journal is lost too, it is accepted separately.
         let _ = stopped::replay_journals(other);
     }
 
@@ -156,7 +156,7 @@ fn accept_journal(journal: &Path, mode: Mode) -> Result<Outcome, String> {
         Mode::Apply => "the journal is given up, and the broker can start",
         Mode::DryRun => "it is unknown how many of these offsets had records in the journal; nothing was changed",
     };
-    // A reader that has seen enough is no failure.
+    // A closed pipe is not an error.
     let _ = writeln!(io::stdout(), "{}: {outcome}", journal.display());
     if mode == Mode::DryRun {
         eprintln!(
@@ -206,7 +206,7 @@ fn accept_one(folder: &Path, mode: Mode) -> Result<Outcome, String> {
     });
     let given_up = given_up.map_err(|error| error.to_string())?;
     if given_up.is_empty() {
-        // A reader that has seen enough is no failure.
+        // A closed pipe is not an error.
         let rest = if set_aside.is_empty() { "nothing was changed" } else { "nothing is given up" };
         let _ = writeln!(io::stdout(), "{}: no segment is missing, {rest}", folder.display());
     }
@@ -272,7 +272,8 @@ fn topic_id_of_only_replica(data: &Path, topic: &str, partition: i32) -> Result<
     Ok(topic.id.0)
 }
 
-/// Keeps every node out, or says who is in. A folder without the file was never any node's.
+/// Locks the log directory, or reports which process holds the lock. Returns `None` if there is no lock file, which
+/// means that no node has used the directory.
 fn hold(dir: &Path) -> Result<Option<File>, String> {
     let path = dir.join(LOCK);
     let lock = match OpenOptions::new().read(true).write(true).open(&path) {

@@ -1,8 +1,8 @@
-//! The codecs for whoever goes through many batches one after the other: what a call needs besides the bytes, the next one finds
-//! ready. A context of zstd alone is more memory to make than most batches are.
+//! Reusable codec state for callers that process many batches in sequence. A zstd context alone allocates more memory
+//! than most batches occupy.
 //!
-//! Deliberately not here: limits. The caller says how much there is room for; where that is too little, or something is wrong,
-//! the answer is none, and a [`Decoder`] tells which.
+//! This module enforces no limits; the caller's buffer bounds the output. If the buffer is too small or the input is
+//! corrupt, the result is `None`, and a [`Decoder`] can distinguish the two cases.
 
 use std::io::Read;
 
@@ -11,7 +11,7 @@ use lz4_flex::block::CompressTable;
 
 use super::{Codec, Decoder, lz4, zstd};
 
-/// See the module. It holds what the largest batch needed, within some hundred kilobytes.
+/// Reusable codec contexts. They retain the memory that the largest batch needed, up to a few hundred kilobytes.
 #[derive(Default)]
 pub struct Codecs {
     zstd_in: Option<DCtx<'static>>,
@@ -20,8 +20,8 @@ pub struct Codecs {
 }
 
 impl Codecs {
-    /// All plain bytes of `input` to the front of `out`, and how many they are. `None` if they are more than there is room for
-    /// or cannot be had: a [`Decoder`] tells.
+    /// Decompresses `input` into the start of `out` and returns the decompressed size. Returns `None` if `out` is too
+    /// small or the input is corrupt; a [`Decoder`] reports which.
     pub fn unpack(&mut self, codec: Codec, input: &[u8], out: &mut [u8]) -> Option<usize> {
         match codec {
             Codec::Zstd => self.zstd_in.get_or_insert_with(DCtx::create).decompress(out, input).ok(),
@@ -30,7 +30,7 @@ impl Codecs {
         }
     }
 
-    /// `input` compressed behind `out`, as [`compress`](super::compress) does it without a level.
+    /// Compresses `input` and appends it to `out`, like [`compress`](super::compress) at the default level.
     pub fn pack(&mut self, codec: Codec, input: &[u8], out: &mut Vec<u8>) {
         match codec {
             Codec::Zstd => zstd::pack(input, out, self.zstd_out.get_or_insert_with(CCtx::create)),
@@ -50,7 +50,7 @@ fn stream(codec: Codec, input: &[u8], out: &mut [u8]) -> Option<usize> {
     let mut decoder = Decoder::new(codec, input, out.len()).ok()?;
     let mut filled = 0;
     loop {
-        // At the end of the room one more byte is asked for: there must be none.
+        // Once `out` is full, read one more byte to check that the stream has ended.
         let mut probe = [0];
         let room = if filled < out.len() { &mut out[filled..] } else { &mut probe[..] };
         match decoder.read(room).ok()? {

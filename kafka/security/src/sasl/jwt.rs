@@ -1,6 +1,7 @@
-//! Tokens of OAuth: whether one was signed by a key of the provider's, and what it says. There is no way to take one without a signature.
+//! Validates OAuth tokens (JWTs) against the provider's keys and extracts their claims. Unsigned tokens are never
+//! accepted.
 //!
-//! A login never waits for the provider. [`Validator::refresh`] fetches its keys, on a thread that may block.
+//! Authentication never waits for the provider. [`Validator::refresh`] fetches the keys on a thread that may block.
 //!
 //! aws-lc verifies signatures and serde_json parses. The `jsonwebtoken` crate (12.0) would replace little more than [`verify`]: it lacks
 //! ES512, key selection and Kafka's `iat` rules, accepts most duplicate claims and a list as issuer, and reads the system clock.
@@ -23,26 +24,26 @@ const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
 const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
-/// Tokens with keys that nobody knows make no more fetches than one in this time, however many different ones there are.
+/// Minimum interval between fetches that are triggered by unknown key ids, however many there are.
 const MISS_PAUSE: Duration = Duration::from_secs(10);
 /// The most unknown key ids that are remembered. A forgotten one is only checked again.
 const MISSES_MAX: usize = 1024;
-/// A file is read so often.
+/// The interval at which a key file is reloaded.
 const FILE_PAUSE: Duration = Duration::from_secs(1);
 
-/// What a good token says.
+/// The claims of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims {
-    /// Whose it is.
+    /// The subject, used as the principal's name.
     pub subject: String,
-    /// When it ends, in milliseconds since the epoch.
+    /// When the token expires, in milliseconds since the epoch.
     pub expires_ms: i64,
 }
 
-/// Why a token is not taken.
+/// Why a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Invalid {
-    /// For the log; the client hears less.
+    /// The reason to log. The client gets less detail.
     Token(&'static str),
     /// The keys have not been fetched yet, or not since a token first named this key. The client may not be at fault.
     NoKeys,
@@ -75,19 +76,20 @@ enum Miss {
     Absent,
 }
 
-/// When keys are fetched.
+/// The schedule of key fetches.
 #[derive(Debug)]
 struct Schedule {
     every: Duration,
     /// The shortest and the longest pause after a failure.
     backoff: (Duration, Duration),
-    /// When they last were, and the pause since then.
+    /// The time of the last fetch, and the delay until the next.
     last: Option<(Instant, Duration)>,
     failures: u32,
 }
 
 impl Validator {
-    /// By a listener's settings, without keys yet. The `ssl.*` among the `options` of its JAAS configure TLS to the provider.
+    /// Creates a validator without keys from a listener's settings. The `ssl.*` JAAS `options` configure TLS to the
+    /// provider.
     pub(super) fn read(
         keys: Keys<'_>,
         options: Keys<'_>,
@@ -133,7 +135,8 @@ impl Validator {
         })
     }
 
-    /// Fetches the keys if that is due; blocks. After a failure, of which only the first in a row is told, the old ones stay.
+    /// Fetches the keys if a refresh is due; blocks. A failure keeps the old keys, and only the first of consecutive
+    /// failures is returned.
     pub fn refresh(&self) -> Result<(), String> {
         let mut schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
         let is_wanted = |at: Instant| at.elapsed() >= MISS_PAUSE && self.has_missed.load(Ordering::Relaxed);
@@ -158,7 +161,7 @@ impl Validator {
         fetched.or_else(|why| if schedule.failures == 1 { Err(format!("{URL}: {why}")) } else { Ok(()) })
     }
 
-    /// These keys count from now on, if there is one among them.
+    /// Replaces the keys with those of this JSON Web Key Set, unless it has none.
     pub fn take_keys(&self, json: &[u8]) -> Result<(), String> {
         let set: Value = serde_json::from_slice(json).map_err(|error| format!("it is not valid JSON: {error}"))?;
         let all = set["keys"].as_array().into_iter().flatten();
@@ -175,7 +178,7 @@ impl Validator {
         Ok(())
     }
 
-    /// What `token` says, if it holds at `now_ms` since the epoch.
+    /// Returns the claims of `token` if it is valid at `now_ms` since the epoch.
     pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
         let parts = || {
             let (signed, signature) = token.rsplit_once('.')?;
@@ -250,7 +253,7 @@ fn key_digest(key: &Value) -> Vec<u8> {
     crate::derive(b"kid", key["kid"].to_string().as_bytes())
 }
 
-/// When a token says that it ends, in milliseconds since the epoch. For its owner, who need not check it.
+/// Reads a token's expiry, in milliseconds since the epoch, without validation. For the client that owns the token.
 pub(super) fn expires_ms(token: &str) -> Option<i64> {
     time_ms(&part(token, 1)?["exp"])
 }

@@ -1,4 +1,4 @@
-//! A server's side of a login: messages in, messages out. The requests around them, and where users are kept, are the broker's.
+//! The server side of SASL authentication, without I/O. The broker handles the enclosing requests and stores the users.
 
 use super::jaas::{self, Options};
 use super::jwt::{Invalid, Validator};
@@ -11,19 +11,19 @@ use std::sync::Arc;
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 const REAUTH: &str = "connections.max.reauth.ms";
 const OTHER_USER: &str = "Authentication failed: Client requested an authorization id that is different from username";
-/// Longest first message of SCRAM, which is kept until the second, in bytes.
+/// Maximum size of the first SCRAM message, which is retained until the second arrives.
 const FIRST_BYTES_MAX: usize = 4 << 10;
 
-/// A mechanism at a listener.
+/// A SASL mechanism that is enabled on a listener.
 #[derive(Clone, Debug)]
 pub struct Offer {
-    /// What a login is checked by.
+    /// How credentials are verified.
     pub check: Check,
-    /// Longest life of a session, in milliseconds.
+    /// Maximum session lifetime before re-authentication, in milliseconds.
     pub reauth_ms: Option<u64>,
 }
 
-/// What a login is checked by.
+/// How credentials are verified.
 #[derive(Clone, Debug)]
 pub enum Check {
     /// Passwords by user.
@@ -34,23 +34,23 @@ pub enum Check {
     Bearer(Arc<Validator>),
 }
 
-/// Who has logged in.
+/// An authenticated identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proven {
     /// The user's name.
     pub name: String,
-    /// When the proof ends, in milliseconds since the epoch.
+    /// When the credential expires, in milliseconds since the epoch.
     pub expires_ms: Option<i64>,
-    /// It was a delegation token.
+    /// Whether the client authenticated with a delegation token.
     pub by_token: bool,
 }
 
-/// What a server needs of its broker.
+/// The credential store and nonce source that the broker provides.
 pub trait Users {
-    /// The credential of a user or of a delegation token, and who it stands for. For a name that has none: one that no password fits and
-    /// that is the same each time, so that nobody learns which names there are.
+    /// Returns the credential of a user or delegation token, and its identity. An unknown name gets a stable dummy
+    /// credential that matches no password, which prevents user enumeration.
     fn find(&mut self, name: &str, hash: Hash, is_token: bool) -> (Credential, Option<Proven>);
-    /// Letters that nobody can foresee.
+    /// Returns an unpredictable nonce.
     fn nonce(&mut self) -> String;
     /// Whether the users and tokens are loaded. Until then, a name without a credential may still be right.
     fn is_loaded(&self) -> bool {
@@ -58,18 +58,18 @@ pub trait Users {
     }
 }
 
-/// Why a login fails.
+/// Why authentication failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// What the client is told in Kafka's words; `None` for the mechanism's general sentence.
+    /// Kafka's error message for the client; `None` selects the mechanism's generic message.
     pub told: Option<String>,
-    /// For the log.
+    /// The reason to log.
     pub why: String,
-    /// The user whose password may have been guessed at, whether there is one or not.
+    /// The user name, existing or not, whose password the client may have been guessing.
     pub guessed: Option<String>,
 }
 
-/// Where a login stands.
+/// The state of a SASL exchange.
 #[derive(Clone, Debug, Default)]
 pub struct Exchange(Stage);
 
@@ -78,25 +78,25 @@ enum Stage {
     #[default]
     First,
     Challenged(Box<(First, String)>),
-    /// OAUTHBEARER tells its failure in a message, which the client confirms.
+    /// OAUTHBEARER reports a failure in a challenge, which the client acknowledges.
     Failed(Refusal),
 }
 
-/// What follows from a client's message.
+/// The result of handling a client's message.
 #[derive(Debug)]
 pub enum Step {
-    /// This message, and the client's next one goes here.
+    /// Send this challenge, and pass the client's next message to this exchange.
     Challenge(Vec<u8>, Exchange),
-    /// This message ends it well.
+    /// Authentication succeeded. Send this final message.
     Proven(Vec<u8>, Proven),
-    /// The client is to blame.
+    /// Authentication failed through the client's fault.
     Refused(Refusal),
-    /// The server cannot tell yet. A client that is told nothing tries again.
+    /// The server cannot verify the credentials yet. A client that gets no response retries.
     Unready,
 }
 
 impl Offer {
-    /// Those of a listener; at least one.
+    /// Reads the mechanisms that are enabled on a listener. Returns at least one.
     pub(crate) fn read_all(
         keys: Keys<'_>,
         jaas_file: Option<&str>,
@@ -140,7 +140,7 @@ impl Offer {
         Ok(offers)
     }
 
-    /// What it is.
+    /// The SASL mechanism of this offer.
     pub fn mechanism(&self) -> Mechanism {
         match self.check {
             Check::Plain(_) => Mechanism::Plain,
@@ -151,12 +151,12 @@ impl Offer {
 }
 
 impl Exchange {
-    /// Why it has failed, if it has and the client is yet to confirm that. Many never do.
+    /// The reason for a failure that the client has not acknowledged yet. Many clients never do.
     pub fn failure(&self) -> Option<&str> {
         if let Stage::Failed(refusal) = &self.0 { Some(&refusal.why) } else { None }
     }
 
-    /// Takes a client's message at `now_ms` since the epoch.
+    /// Handles a client's message. `now_ms` is the time since the epoch.
     pub fn step(self, offer: &Offer, message: &[u8], now_ms: i64, users: &mut dyn Users) -> Step {
         let Ok(message) = str::from_utf8(message) else { return refused(None, "its message is not UTF-8") };
         match (self.0, &offer.check) {
@@ -175,7 +175,7 @@ impl Exchange {
                     Exchange(Stage::Challenged(Box::new((first, challenge)))),
                 )
             }
-            // It is looked up again: a user that was deleted meanwhile does not come in.
+            // Look the user up again, so that one deleted since the challenge is rejected.
             (Stage::Challenged(said), Check::Scram(hash)) => {
                 let ((first, challenge), name) = (&*said, printable(&said.0.user));
                 let (credential, proven) = users.find(&first.user, *hash, first.is_token);
@@ -227,7 +227,7 @@ fn plain(message: &str, passwords: &Options) -> Step {
     refused(Some(&told), &told)
 }
 
-/// `n,[a=user],^Aauth=Bearer TOKEN^A[key=value^A]…^A`; extensions are passed over.
+/// Validates `n,[a=user],^Aauth=Bearer TOKEN^A[key=value^A]…^A`. Extensions are ignored.
 fn bearer(message: &str, validator: &Validator, now_ms: i64) -> Step {
     let parts = || {
         let (acts_as, pairs) = message.strip_prefix("n,")?.split_once(",\x01")?;

@@ -11,10 +11,10 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
-/// Bytes that are read at once.
+/// The read size in bytes.
 const WINDOW: usize = 1 << 20;
 
-/// What Kafka calls a snapshot of its metadata by its name without the ending: `OFFSET-EPOCH`, or the one that a cluster begins with.
+/// Returns Kafka's heading for a metadata snapshot whose file stem is `OFFSET-EPOCH` or `bootstrap`.
 pub(super) fn snapshot_title(stem: &str) -> Option<String> {
     if stem == "bootstrap" {
         return Some("KRaft bootstrap snapshot".to_owned());
@@ -24,7 +24,7 @@ pub(super) fn snapshot_title(stem: &str) -> Option<String> {
     Some(format!("Snapshot end offset: {offset}, epoch: {epoch}"))
 }
 
-/// Prints all batches; what is wrong in the file.
+/// Prints all batches. Returns a description of the file's corruption, if any.
 pub(super) fn show(
     args: &DumpLogArgs,
     path: &Path,
@@ -34,14 +34,14 @@ pub(super) fn show(
     let segment = File::open(path)?;
     let (mut window, mut position, mut left) = (Vec::new(), 0_u64, args.max_bytes.unwrap_or(u64::MAX));
     let mut printer = Printer { args, path, findings, offset_before: -1, bad: None, out };
-    // Behind the last batch: its bytes, and whether all are zeros.
+    // The number of bytes after the last batch, and whether they are all zero.
     let (mut behind, mut is_clear) = (0, true);
     loop {
         let taken = if behind == 0 { printer.batches(&window, position)? } else { 0 };
         window.drain(..taken);
         position += taken as u64;
         let is_zeros = window.iter().all(|byte| *byte == 0);
-        // No batch begins with so many zeros, and there may be a gigabyte of them.
+        // No batch starts with this many zeros. Count them instead of buffering them: there may be a gigabyte.
         if behind > 0 || (is_zeros && window.len() > HEADER_LEN) {
             behind += window.len() as u64;
             is_clear &= is_zeros;
@@ -61,7 +61,7 @@ pub(super) fn show(
         eprintln!("notice: messages of a Kafka before 0.11 follow, as `ringlog dump-log` shows them");
         return crate::one(path, out);
     }
-    // Space that is reserved for what comes next is no damage.
+    // Preallocated space is not corruption.
     is_clear &= window.iter().all(|byte| *byte == 0);
     if args.max_bytes.is_some() || is_clear {
         return Ok(None);
@@ -75,15 +75,15 @@ struct Printer<'a, W> {
     args: &'a DumpLogArgs,
     path: &'a Path,
     findings: &'a mut Findings,
-    /// That of the last record.
+    /// The offset of the previous record.
     offset_before: i64,
-    /// What is wrong with the first batch that is not what was written.
+    /// A description of the first corrupt batch.
     bad: Option<String>,
     out: &'a mut W,
 }
 
 impl<W: Write> Printer<'_, W> {
-    /// Prints the whole batches that `bytes` begins with; how many bytes they have.
+    /// Prints the complete batches at the start of `bytes`. Returns their total size.
     fn batches(&mut self, bytes: &[u8], begin: u64) -> io::Result<usize> {
         let mut rest = bytes;
         while let Ok((batch, behind)) = BatchView::parse(rest) {
@@ -162,7 +162,7 @@ impl<W: Write> Printer<'_, W> {
     }
 }
 
-/// What is known of a record but its key and value.
+/// Formats a record's metadata: everything except its key and value.
 fn metadata(batch: &BatchView<'_>, record: &Record<'_>) -> String {
     let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX));
     let keys: Vec<_> =
@@ -188,7 +188,7 @@ fn time_name(batch: &BatchView<'_>) -> &'static str {
     }
 }
 
-/// What a control record says: how a transaction ended, or something among the voters of a metadata log.
+/// Formats a control record: a transaction marker or a KRaft control message.
 fn control(batch: &BatchView<'_>, record: &Record<'_>) -> Option<String> {
     let kind = ControlRecord::decode_key(record.key.filter(|_| batch.is_control())?).ok()?;
     let value = record.value?;

@@ -1,12 +1,11 @@
-//! A batch with some of its records gone, as compaction leaves it: base offset, last offset, producer and sequence stay, so
-//! that offsets keep their meaning and a producer finds its last sequence. Which records go is the caller's business.
+//! Removes records from a batch for compaction. The base offset, last offset, producer and sequence are preserved, so
+//! that offsets keep their meaning and a producer's last sequence survives. The caller decides which records to remove.
 //!
-//! Records are copied as they lie; only where a delete horizon takes the place of the base timestamp (KIP-534) is each one's
-//! timestamp delta written anew. Headers of records are passed over by the record's length: they were checked when the batch
-//! was accepted.
+//! Records are copied verbatim, except that timestamp deltas are rewritten when a delete horizon replaces the base
+//! timestamp (KIP-534). Record headers are skipped using the record's length: they were validated when the batch was
+//! accepted.
 //!
-//! Batches can be large, and whoever goes through them may have more urgent things to do. So every step is a piece of bounded
-//! size:
+//! Batches can be large and the caller may have more urgent work, so each step does a bounded amount of work:
 //!
 //! ```text
 //!   open ─> unpack … ─> look … ─> keep … ─> decide ─> rebuild …
@@ -29,45 +28,45 @@ use write::Writing;
 /// Compressed bytes of a batch that is decompressed in one step.
 const AT_ONCE_PACKED_BYTES: usize = 64 << 10;
 
-/// Plain bytes that one step of decompression or compression handles: a fraction of a millisecond of any codec but gzip.
+/// Uncompressed bytes per decompression or compression step: a fraction of a millisecond for any codec but gzip.
 const PIECE_BYTES: usize = 128 << 10;
 
 /// What is left of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Thinned {
-    /// Everything, unchanged.
+    /// The batch is unchanged.
     All,
-    /// What [`Thinner::rebuild`] makes, and [`Thinner::rebuilt`] has then.
+    /// The batch must be rewritten: call [`Thinner::rebuild`], then [`Thinner::rebuilt`].
     Rebuilt,
     /// No record.
     Nothing,
 }
 
-/// Memory that is used again for each batch. The module says in which order it is called.
+/// Buffers that are reused for each batch. The module documentation gives the calling order.
 #[derive(Default)]
 pub struct Thinner {
     codecs: Codecs,
     plain: Vec<u8>,
-    /// The records that stay.
+    /// The retained records.
     kept: Vec<RecordSpan>,
     keeps_tombstone: bool,
     writing: Writing,
     out: Vec<u8>,
 }
 
-/// A batch whose records are gone through.
+/// A batch whose records are being scanned.
 pub struct Opened<'a> {
     batch: BatchView<'a>,
     body: Body<'a>,
 }
 
-/// Where the plain records are.
+/// Where the uncompressed records are.
 enum Body<'a> {
     /// In the batch.
     AsIs,
-    /// So many of them with the thinner, the others not decompressed yet.
+    /// Partly decompressed: this many bytes are in the thinner's buffer.
     Packed(Box<Decoder<'a>>, usize),
-    /// All so many bytes with the thinner.
+    /// Fully decompressed: this many bytes are in the thinner's buffer.
     Plain(usize),
 }
 
@@ -81,7 +80,7 @@ impl Opened<'_> {
 }
 
 impl Thinner {
-    /// Begins with the next batch; `limits` bound what its decompression may cost.
+    /// Starts on the next batch. `limits` bound the cost of decompressing it.
     pub fn open<'a>(&mut self, batch: &BatchView<'a>, limits: &Limits) -> Result<Opened<'a>, BatchError> {
         self.kept.clear();
         self.keeps_tombstone = false;
@@ -103,7 +102,7 @@ impl Thinner {
         Ok(Body::Packed(Box::new(check::plain(batch, limits)?), 0))
     }
 
-    /// Decompresses a piece; true once all records are plain.
+    /// Decompresses one piece. Returns true once all records are decompressed.
     pub fn unpack(&mut self, opened: &mut Opened<'_>) -> Result<bool, BatchError> {
         let Body::Packed(decoder, filled) = &mut opened.body else { return Ok(true) };
         let upto = *filled + PIECE_BYTES;
@@ -123,7 +122,7 @@ impl Thinner {
         Ok(false)
     }
 
-    /// Shows the next records to `visit`, `most` at most; true while there are more.
+    /// Passes up to `most` further records to `visit`. Returns true if more remain.
     pub fn look(
         &self,
         opened: &Opened<'_>,
@@ -134,7 +133,7 @@ impl Thinner {
         walk.go(&opened.batch, opened.bytes(&self.plain), most, |record, _| visit(record))
     }
 
-    /// Notes which of the next records stay, `most` at most; true while there are more.
+    /// Decides which of up to `most` further records are retained. Returns true if more remain.
     pub fn keep(
         &mut self,
         opened: &Opened<'_>,
@@ -151,8 +150,8 @@ impl Thinner {
         })
     }
 
-    /// What is left of the batch, now that all its records were gone through. `horizon_ms` becomes its delete horizon if a
-    /// tombstone or a marker stays and it has none yet.
+    /// Decides what remains of the batch after all its records were scanned. `horizon_ms` becomes its delete horizon if
+    /// it retains a tombstone or a marker and has no horizon yet.
     pub fn decide(&mut self, opened: &Opened<'_>, horizon_ms: Option<i64>) -> Thinned {
         let batch = &opened.batch;
         let horizon_ms = horizon_ms.filter(|_| self.keeps_tombstone && batch.delete_horizon_ms().is_none());
@@ -168,7 +167,7 @@ impl Thinner {
         Thinned::Rebuilt
     }
 
-    /// Writes a piece of what is left; true once all of it is there.
+    /// Writes one piece of the new batch. Returns true once the batch is complete.
     pub fn rebuild(&mut self, opened: &Opened<'_>) -> bool {
         let Thinner { codecs, plain, kept, writing, out, .. } = self;
         let batch = &opened.batch;
@@ -195,7 +194,7 @@ impl Thinner {
         &self.out
     }
 
-    /// Takes all records of `batch` away: what is left tells its producer's last sequence, and where the offsets go on.
+    /// Removes all records of `batch`. The empty batch preserves its producer's last sequence and its last offset.
     pub fn empty(&mut self, batch: &BatchView<'_>) {
         let out = &mut self.out;
         out.clear();
@@ -204,7 +203,7 @@ impl Thinner {
         put(out, layout::ATTRIBUTES, flags.to_be_bytes());
         put(out, layout::BASE_TIMESTAMP, NO_TIMESTAMP.to_be_bytes());
         if batch.timestamp_type() == TimestampType::CreateTime {
-            // Kafka keeps it; nobody is to look for a record of that time here.
+            // Kafka keeps the max timestamp. Clear it so that a lookup by timestamp does not select this batch.
             put(out, layout::MAX_TIMESTAMP, NO_TIMESTAMP.to_be_bytes());
         }
         put(out, layout::RECORD_COUNT, 0_i32.to_be_bytes());
@@ -232,7 +231,7 @@ mod tests {
     }
 
     impl Thinner {
-        /// All steps in a row.
+        /// Runs all steps to completion.
         fn thin(
             &mut self,
             batch: &BatchView<'_>,
@@ -336,7 +335,7 @@ mod tests {
         assert!(read(&after).iter().all(|&(_, timestamp, ..)| timestamp == BASE_MS + 500));
     }
 
-    /// More than is done at once, in and out.
+    /// Both the input and the output take several steps.
     #[test]
     fn large_batches_are_gone_through_in_pieces() {
         for codec in Codec::ALL {
@@ -385,7 +384,7 @@ mod tests {
                 let mut bad = bytes.clone();
                 bad[at] = value;
                 let Ok((view, _)) = BatchView::parse(&bad) else { continue };
-                // Either way is fine, as long as it ends.
+                // Success and failure are both acceptable, as long as the call returns.
                 let _ = Thinner::default().thin(&view, &Limits::default(), Some(1), |record| record.offset % 2 == 0);
             }
         }

@@ -1,5 +1,5 @@
-//! `cargo xtask check` and `quick`: what a change is held against while it is being made, in the order in which a mistake is cheapest
-//! to find. Neither changes anything. What CI runs on top is in `test/tiers.rs`.
+//! `cargo xtask check` and `quick`: the checks to run during development, cheapest first. Neither modifies the sources.
+//! The additional checks of CI are in `test/tiers.rs`.
 
 use crate::{codegen, layering, packages, release, test, tidy};
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     test::test(root, &["text", "clippy", "examples", "tests", "loom", "shuttle"])
 }
 
-/// The same without what takes long: of the tests only the unit tests of the crates that are being edited.
+/// Skips the slow checks. The only tests that it runs are the unit tests of the edited crates.
 pub(crate) fn quick(root: &Path) -> Result<(), String> {
     text(root)?;
     step("clippy", || clippy(root))?;
@@ -33,7 +33,7 @@ fn edited(root: &Path) -> Result<BTreeSet<String>, String> {
         let output =
             Command::new("git").args(args).current_dir(root).output().map_err(|error| format!("git: {error}"))?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        // The longest folder is the crate: some lie inside another's.
+        // Crates can be nested, so a file belongs to the one with the longest matching path.
         let owner = |file: &str| {
             let folders = members.iter().filter(|member| file.starts_with(&format!("{member}/")));
             folders.max_by_key(|member| member.len()).and_then(|member| member.rsplit('/').next()).map(str::to_owned)
@@ -55,13 +55,13 @@ pub(crate) fn text(root: &Path) -> Result<(), String> {
     step("generated code", || codegen::check(root))
 }
 
-/// Clippy for all there is.
+/// Runs clippy on all targets of the workspace.
 pub(crate) fn clippy(root: &Path) -> Result<(), String> {
     let all = ["clippy", "--quiet", "--workspace", "--all-targets", "--", "-D", "warnings"];
     run(root, "cargo", &all, &[])
 }
 
-/// Writes what `check` would complain about and a machine can mend.
+/// Applies the automatic fixes for what `check` would report.
 pub(crate) fn fix(root: &Path) -> Result<(), String> {
     codegen::write(root)?;
     packages::sync_manifest(root)?;
@@ -74,7 +74,7 @@ pub(crate) fn write_settings_page(root: &Path) -> Result<(), String> {
     run(root, "cargo", &test, &[("RINGLOG_WRITE_DOCS", "1")])
 }
 
-/// Names a step, times it.
+/// Runs a step, printing its name and duration.
 pub(crate) fn step(name: &str, what: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     eprintln!("== {name}");
     let start = Instant::now();

@@ -1,4 +1,5 @@
-//! `codegen`: which files are generated, and whether they are stale. What is in them is in the `codegen_*` files.
+//! `codegen`: lists the generated files and checks whether they are stale. The `codegen_*` modules produce their
+//! content.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -10,7 +11,7 @@ use crate::{
     codegen_answers, codegen_frozen, codegen_keys, codegen_parse, codegen_rust, codegen_samples, codegen_shapes,
 };
 
-/// Where the schema lies, from the workspace's folder.
+/// The schema directory, relative to the workspace root.
 pub(crate) const SCHEMA: &str = "kafka/protocol/schema";
 const MESSAGES: &str = "kafka/protocol/src/messages";
 const SAMPLES: &str = "kafka/protocol/tests/messages/samples.rs";
@@ -63,7 +64,7 @@ fn stale(root: &Path, files: &[(PathBuf, String)]) -> Result<Vec<PathBuf>, Strin
     Ok(stale)
 }
 
-/// Every generated file: path from the workspace's folder, and text.
+/// Returns each generated file's path, relative to the workspace root, and its content.
 fn generate(root: &Path) -> Result<Vec<(PathBuf, String)>, String> {
     let (schemas, keys) = codegen_parse::read_all(&root.join(SCHEMA))?;
     let files: Vec<File> = schemas.iter().flat_map(codegen_frozen::modules).collect();

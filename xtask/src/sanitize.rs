@@ -1,6 +1,6 @@
-//! `cargo xtask sanitize` and `miri`: buffers, mailboxes and drivers under the compiler's own examiners. They need parts of
-//! the toolchain that not every machine has. What is missing is asked of rustup once; where it cannot be had, the command
-//! says what, and how to get it, and fails.
+//! `cargo xtask sanitize` and `miri`: test buffers, mailboxes and drivers under the sanitizers and Miri. These need
+//! optional toolchain components. The command tries once to install a missing one with rustup; if that fails, it exits
+//! with installation instructions.
 
 use crate::cargo::ADDRESS;
 use crate::check::{run, step};
@@ -8,15 +8,14 @@ use crate::test::skipped;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What `cargo test` is to run: buffers, mailboxes and executor; the conformance of the kernel's drivers; the
-/// mailbox under load.
+/// Arguments of `cargo test`: buffers, mailboxes and executor; conformance of the kernel drivers; mailbox stress.
 const TESTS: &[&[&str]] = &[
     &["--lib", "--", "mem::", "mailbox::", "shard::", "log::chunk"],
     &["--test", "drivers", "--", "--skip", "::sim::"],
     &["--test", "stress", "--test", "scripts"],
 ];
 
-/// What miri runs of it: it has no io_uring, and is some hundred times slower.
+/// The subset for Miri, which lacks io_uring and is hundreds of times slower.
 const MIRI_TESTS: &[&[&str]] =
     &[&["-p", "engine", "--lib", "--", "mem::", "mailbox::", "log::chunk"], &["-p", "loom-tests", "--test", "stress"]];
 
@@ -33,37 +32,37 @@ pub(crate) fn sanitize(root: &Path, only: Option<&str>) -> Result<(), String> {
     }
 }
 
-/// It checks our crates and what they take from others' generic code; C's allocator is watched for all.
+/// Instruments the workspace's crates and the generic code that they instantiate. The C allocator is checked globally.
 pub(crate) fn address(root: &Path) -> Result<(), String> {
-    // A driver that is dropped leaks on purpose what the kernel still holds.
+    // A dropped driver deliberately leaks the buffers that the kernel still holds.
     let leaks = ("ASAN_OPTIONS", "detect_leaks=0");
     step("address sanitizer", || under(&[], |args| ADDRESS.cargo(root, args, &[leaks])))
 }
 
-/// It needs the standard library rebuilt: that one's own accesses count as well, and a reference count's fence, which the sanitizer
-/// cannot see, becomes a load.
+/// ThreadSanitizer needs a rebuilt standard library, so that its accesses are instrumented too, and so that the fence
+/// in reference counting, which the sanitizer cannot see, becomes a load.
 fn thread(root: &Path) -> Result<(), String> {
     source_of_std(&[])?;
     let target = root.join("target/thread-sanitizer").display().to_string();
     let env = [
-        // The flag is no stable one; the compiler is the project's all the same, not another version.
+        // Enables the unstable flag without switching to another toolchain.
         ("RUSTC_BOOTSTRAP", "1"),
         ("RUSTFLAGS", "-Zsanitizer=thread"),
         ("CARGO_TARGET_DIR", target.as_str()),
         ("TSAN_OPTIONS", "halt_on_error=1"),
     ];
-    // With a target named, the flags do not reach build scripts and macros.
+    // With an explicit target, the flags do not apply to build scripts and procedural macros.
     let host = crate::fuzz::host()?;
     step("thread sanitizer", || under(&["--target", &host, "-Zbuild-std"], |args| run(root, "cargo", args, &env)))
 }
 
 fn under(how: &[&str], cargo: impl Fn(&[&str]) -> Result<(), String>) -> Result<(), String> {
-    // Always both: for one of them cargo would choose other features, and build the engine again.
+    // Always select both packages. With only one, cargo would resolve other features and rebuild the engine.
     let test = ["test", "--quiet", "-p", "engine", "-p", "loom-tests"];
     TESTS.iter().try_for_each(|tests| cargo(&[&test, how, tests].concat()))
 }
 
-/// Buffers and mailboxes in an interpreter that knows the language's rules: provenance, initialisation, races.
+/// Runs the buffer and mailbox tests in Miri, which checks provenance, initialization and data races.
 pub(crate) fn miri(root: &Path) -> Result<(), String> {
     let miri = || Command::new("cargo").args(["+nightly", "miri", "--version"]).output();
     component(&sysroot(&["+nightly"])?, "miri", || miri().is_ok_and(|output| output.status.success()))?;
@@ -93,7 +92,7 @@ pub(crate) fn miri_if_installed(root: &Path) -> Result<(), String> {
     skipped::record("miri", "needs miri (rustup toolchain install nightly --component miri,rust-src)")
 }
 
-/// Where the toolchain of `rustc` with these arguments lives; the folder has its name.
+/// The sysroot of the toolchain that these `rustc` arguments select. The directory is named after the toolchain.
 fn sysroot(rustc: &[&str]) -> Result<PathBuf, String> {
     let output = Command::new("rustc").args(rustc).args(["--print", "sysroot"]).output();
     let output = output.map_err(|error| format!("rustc: {error}; is it installed?"))?;
@@ -109,7 +108,7 @@ fn source_of_std(rustc: &[&str]) -> Result<(), String> {
     component(&sysroot, "rust-src", || sysroot.join(STD_SOURCE).exists())
 }
 
-/// Asks rustup for a component that is not there.
+/// Installs a component with rustup if it is missing.
 fn component(sysroot: &Path, name: &str, is_there: impl Fn() -> bool) -> Result<(), String> {
     if is_there() {
         return Ok(());

@@ -1,7 +1,7 @@
-//! A file system of our own on a loop device, and what runs that crashed left of theirs.
+//! Private file systems on loop devices, and cleanup of those that crashed runs left behind.
 //!
-//! The device is a file; cutting the power stops the file system from writing to it, and mounting it again replays its
-//! journal. What a disk's own volatile cache would lose is not modelled: that is the simulator's part.
+//! The device is backed by a file. A simulated power failure stops the file system from writing to it, and remounting
+//! replays the journal. The loss of a disk's volatile cache is not modelled; the simulator covers that.
 
 // Elsewhere the engine's build script stops the build, with the only message.
 #![cfg(target_os = "linux")]
@@ -15,7 +15,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-/// Begins the name of everything that a rig makes; the maker's process id follows.
+/// The name prefix of everything that a rig creates. The creator's process id follows it.
 pub const NAME: &str = "ringlog-rigs-";
 
 /// XFS refuses less than 300 MB. The file is sparse.
@@ -32,29 +32,29 @@ pub enum FileSystem {
     Xfs,
 }
 
-/// Why there is no such disk.
+/// Why a disk operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
-    /// A program says no.
+    /// An external command failed.
     #[error("{command}: {said}")]
     Command {
         /// Its command line.
         command: String,
-        /// What it said, or why it could not run.
+        /// Its error output, or why it could not run.
         said: String,
     },
-    /// A file or folder could not be made, opened or cut off.
+    /// An operation on a file or directory failed.
     #[error("{path}: {error}")]
     File {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// The system's answer.
+        /// The operating system's error.
         error: io::Error,
     },
 }
 
 impl FileSystem {
-    /// As mount calls it.
+    /// The type name for `mount -t`.
     pub fn name(self) -> &'static str {
         match self {
             FileSystem::Ext4 => "ext4",
@@ -62,7 +62,7 @@ impl FileSystem {
         }
     }
 
-    /// What keeps this machine from making such a disk, if anything does.
+    /// Returns the missing prerequisite, if this machine cannot create such a disk.
     pub fn missing(self) -> Option<String> {
         let make = format!("mkfs.{}", self.name());
         if !sys::is_root() {
@@ -86,12 +86,12 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes and mounts an empty one; its file and its mount point are in `folder`.
+    /// Creates and mounts an empty disk. Its image and mount point are in `folder`.
     pub fn make(folder: &Path, file_system: FileSystem) -> Result<Disk, DiskError> {
         Disk::make_sized(folder, file_system, IMAGE_BYTES)
     }
 
-    /// The same of so many bytes.
+    /// Like [`Disk::make`], with the given size.
     pub fn make_sized(folder: &Path, file_system: FileSystem, size_bytes: u64) -> Result<Disk, DiskError> {
         static SERIAL: AtomicU32 = AtomicU32::new(0);
         let name = format!("{NAME}{}-{}", std::process::id(), SERIAL.fetch_add(1, Ordering::Relaxed));
@@ -120,12 +120,12 @@ impl Disk {
         &self.mount
     }
 
-    /// From here on nothing reaches the device, and everything that tries fails.
+    /// Simulates a power failure: no further write reaches the device, and every attempt fails.
     pub fn cut_power(&self) -> Result<(), DiskError> {
         sys::cut_power(&self.mount).map_err(|error| DiskError::File { path: self.mount.clone(), error })
     }
 
-    /// Power is back: the file system is mounted anew, which replays its journal. No process uses it any more.
+    /// Restores power by remounting the file system, which replays its journal. No process may still be using it.
     pub fn power_up(&self) -> Result<(), DiskError> {
         unmount(&self.mount)?;
 
@@ -136,7 +136,7 @@ impl Disk {
     }
 
     fn mount(&self) -> Result<(), DiskError> {
-        // The loop device goes with the mount.
+        // Unmounting also detaches the loop device.
         run(Command::new("mount").args(["-o", "loop", "-t", self.file_system.name()]).args([&self.image, &self.mount]))
     }
 }
@@ -149,7 +149,7 @@ impl Drop for Disk {
     }
 }
 
-/// Removes disks and data folders in `folder` whose makers are no more. Nothing else is touched.
+/// Removes the disks and log directories in `folder` whose creating process has exited. Nothing else is touched.
 pub fn remove_leftovers(folder: &Path) -> Result<(), DiskError> {
     let failed = |path: &Path, error| DiskError::File { path: path.to_owned(), error };
     let entries: Vec<PathBuf> =
@@ -169,7 +169,7 @@ pub fn remove_leftovers(folder: &Path) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// True for a name of ours whose maker has ended.
+/// Whether `path` was created by a rig whose process has exited.
 fn is_orphan(path: &Path) -> bool {
     let name = path.file_stem().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let maker = name.strip_prefix(NAME).and_then(|rest| rest.split('-').next()?.parse::<u32>().ok());
@@ -193,7 +193,7 @@ fn remove(image: &Path, mount: &Path) -> Result<(), DiskError> {
     detached
 }
 
-/// Waits for whatever the kernel still holds of a killed process.
+/// Unmounts, retrying while the kernel still holds files of a killed process.
 fn unmount(mount: &Path) -> Result<(), DiskError> {
     let end = Instant::now() + BUSY_MAX;
     loop {
@@ -204,7 +204,7 @@ fn unmount(mount: &Path) -> Result<(), DiskError> {
     }
 }
 
-/// A maker that died between attaching and mounting left the loop device.
+/// Detaches a loop device that was left by a process that died between attaching and mounting it.
 fn detach(image: &Path) -> Result<(), DiskError> {
     if !image.exists() {
         return Ok(());

@@ -1,5 +1,5 @@
-//! `ringlog dump-log`: what is in files of a partition folder, with their first bad byte if there is one.
-//! [`kafka`] is `kafka-dump-log`.
+//! `ringlog dump-log` prints the files of a partition directory, and the position of the first corrupt byte in each.
+//! [`kafka`] implements `kafka-dump-log`.
 
 pub mod kafka;
 pub mod verify;

@@ -1,4 +1,4 @@
-//! From one codec to another in a stream: what is plain in between is never there as a whole, however much it is.
+//! Streaming recompression from one codec to another. The uncompressed data is never held in memory as a whole.
 
 use std::io::{self, Read, Write};
 
@@ -6,11 +6,11 @@ use flate2::write::GzEncoder;
 
 use super::{Codec, CompressError, Decoder, gzip, lz4, snappy, zstd};
 
-/// Plain bytes in hand at a time: one block of snappy's framing.
+/// Uncompressed bytes buffered at a time: one block of snappy's framing.
 const STEP_BYTES: usize = snappy::BLOCK_BYTES;
 
-/// Reads all of `input` and returns it compressed with `codec`, at most `out_bytes_max`; with more it is
-/// [`CompressError::TooLarge`]. `level` as in [`compress`](super::compress).
+/// Reads all of `input` and returns it compressed with `codec`. Fails with [`CompressError::TooLarge`] if the output
+/// exceeds `out_bytes_max`. `level` is as in [`compress`](super::compress).
 pub fn transcode(
     mut input: Decoder<'_>,
     codec: Codec,
@@ -46,10 +46,10 @@ fn fill(input: &mut Decoder<'_>, step: &mut [u8]) -> io::Result<usize> {
     Ok(len)
 }
 
-/// Compresses what is written to it a piece at a time; only what came out of the codec is kept.
+/// A streaming compressor. It retains only the compressed output and less than one step of input.
 pub(crate) struct Encoder {
     sink: Sink,
-    /// Plain bytes that fill no step yet.
+    /// Buffered input that does not fill a step yet.
     pending: Vec<u8>,
 }
 
@@ -59,7 +59,7 @@ impl Encoder {
         Encoder { sink: Sink::new(codec, level), pending: Vec::with_capacity(STEP_BYTES) }
     }
 
-    /// Takes plain bytes.
+    /// Appends uncompressed bytes.
     pub(crate) fn write(&mut self, mut plain: &[u8]) {
         while !plain.is_empty() {
             let count = plain.len().min(STEP_BYTES - self.pending.len());
@@ -71,12 +71,12 @@ impl Encoder {
         }
     }
 
-    /// Bytes that came out so far; some of what went in is still held back.
+    /// The compressed size so far, excluding input that is still buffered.
     pub(crate) fn written(&self) -> usize {
         self.sink.written()
     }
 
-    /// Everything, compressed.
+    /// Flushes the buffered input and returns the complete output.
     #[expect(clippy::expect_used, reason = "a vector takes every byte")]
     pub(crate) fn finish(mut self) -> Vec<u8> {
         if !self.pending.is_empty() {

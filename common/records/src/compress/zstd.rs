@@ -1,10 +1,10 @@
-//! Zstandard (RFC 8878) by the reference library; several frames in a row are one stream.
+//! Zstandard (RFC 8878), using the reference library. Concatenated frames form one stream.
 //!
-//! A frame's header names the window that its decoder has to keep. We accept up to 2^27 bytes, the library's own default and
-//! so what Kafka accepts: levels 20 to 22 declare 2^25 to 2^27 whatever the batch's size, and a producer may use them. The
-//! library reserves the window in one allocation that it does not touch until data arrives, so what becomes resident is never
-//! more than the plain bytes handed out. Where the window is larger than decompression may hold, those are capped instead: such
-//! a batch is fine as long as it is not large. The frames behind the first may then have no larger window than it.
+//! A frame's header declares the window that its decoder must keep. Windows up to 2^27 bytes are accepted, which is the
+//! library's default and therefore Kafka's limit: levels 20 to 22 declare 2^25 to 2^27 regardless of the batch's size.
+//! The library allocates the window at once but touches it only as data arrives, so resident memory never exceeds the
+//! decompressed output. If the window exceeds the memory limit for decompression, the output size is capped instead, so
+//! small batches are still accepted. Later frames may then not have a larger window than the first.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -15,7 +15,7 @@ use super::{Codec, CompressError, held_bytes_max};
 
 /// log2 of the largest window accepted.
 const WINDOW_LOG_MAX: u32 = 27;
-/// The bit of a frame's descriptor that says that there is no window but the content.
+/// The frame descriptor's Single_Segment flag: the window size is the content size.
 const SINGLE_SEGMENT: u8 = 0x20;
 /// Kafka's default (`compression.zstd.level`), and the library's.
 const LEVEL_DEFAULT: i32 = 3;
@@ -118,18 +118,18 @@ fn corrupt(code: zstd_safe::ErrorCode) -> CompressError {
     CompressError::corrupt(Codec::Zstd, zstd_safe::get_error_name(code))
 }
 
-/// The cap for an input whose first frame wants much to be held.
+/// Returns the output limit, lowered if the first frame's window exceeds the memory limit.
 pub(super) fn cap(input: &[u8], cap_bytes: usize) -> usize {
     if is_heavy(input) { cap_bytes.min(held_bytes_max(input.len())) } else { cap_bytes }
 }
 
-/// Whether the first frame's window is larger than decompression may hold.
+/// Whether the first frame's window exceeds the memory limit for decompression.
 fn is_heavy(input: &[u8]) -> bool {
     window_bytes(input) > 1 << held_bytes_max(input.len()).ilog2()
 }
 
-/// The first frame's window. RFC 8878, 3.1.1.1: magic, descriptor, and then either the window's exponent and mantissa, or none
-/// and the content's size in its place.
+/// The first frame's window size (RFC 8878, 3.1.1.1). The magic and descriptor are followed by the window's exponent
+/// and mantissa, except in a single-segment frame, where the content size is used instead.
 fn window_bytes(input: &[u8]) -> u64 {
     match *input {
         [_, _, _, _, descriptor, byte, ..] if descriptor & SINGLE_SEGMENT == 0 => {
@@ -154,7 +154,7 @@ pub(super) fn writer(level: Option<i32>) -> Writer {
     Writer::new(Vec::new(), level).expect("the level is in range")
 }
 
-/// As [`compress`](super::compress) without a level, behind `out` and with the context of an earlier call.
+/// Like [`compress`](super::compress) at the default level, but appends to `out` and reuses `context`.
 #[expect(clippy::expect_used, reason = "the room is what the library asks for")]
 pub(super) fn pack(input: &[u8], out: &mut Vec<u8>, context: &mut CCtx<'static>) {
     let at = out.len();

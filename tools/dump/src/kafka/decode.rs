@@ -1,4 +1,4 @@
-//! Keys and values of records as text: plain ones, and those of Kafka's internal topics as JSON.
+//! Formats record keys and values: as plain text for user topics, and as JSON for Kafka's internal topics.
 
 use super::json;
 use protocol::batch::Record;
@@ -9,10 +9,10 @@ use protocol::messages::shapes::{
 use protocol::shape::{Shape, Value};
 use protocol::{DecodeError, Reader};
 
-/// Which records they are.
+/// Selects how records are decoded.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Decoder {
-    /// A topic's own.
+    /// Records of a user topic.
     Plain {
         /// The keys.
         key: Plain,
@@ -29,7 +29,7 @@ pub(super) enum Decoder {
     Metadata,
 }
 
-/// Kafka's decoders for plain records, by the last word of their class.
+/// Kafka's decoders for plain records, selected by their simple class name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Plain {
     /// UTF-8.
@@ -67,17 +67,17 @@ impl Plain {
     }
 }
 
-/// Files of records that one topic has.
+/// The schema files that define the record types of one topic.
 type Files = &'static [&'static [Shape]];
 
 const OF_OFFSETS: Files =
     &[OFFSET_COMMIT_RECORD, GROUP_METADATA_RECORD, CONSUMER_GROUP_RECORDS, SHARE_GROUP_RECORDS, STREAMS_GROUP_RECORDS];
 
-/// Why there is no JSON.
+/// Why a record cannot be rendered as JSON.
 enum Trouble {
     /// A record of a later version.
     Unknown(i16),
-    /// It is not what its type says.
+    /// The record does not match the schema of its type.
     Wrong(DecodeError),
 }
 
@@ -88,7 +88,7 @@ impl From<DecodeError> for Trouble {
 }
 
 impl Decoder {
-    /// Key and payload, as far as there is something to print.
+    /// Returns the key and payload as text, each `None` if there is nothing to print.
     pub(super) fn parse(self, record: &Record<'_>) -> (Option<String>, Option<String>) {
         match self {
             Self::Plain { key, value } => {
@@ -145,7 +145,7 @@ fn entry(files: &[&'static [Shape]], key: &[u8], value: Option<&[u8]>) -> Result
     Ok((key, format!("{{\"version\":\"{version}\",\"data\":{}}}", json::render(&data))))
 }
 
-/// What members of a classic group of consumers say to each other is opaque to brokers, and readable here.
+/// Decodes the subscriptions and assignments of a classic consumer group's members, which brokers treat as opaque.
 fn open_members(group: &mut Value<'_>) {
     let Value::Struct(fields) = group else { return };
     let is_of_consumers = fields.contains(&("protocolType", Value::Text("consumer".into())));
@@ -168,7 +168,7 @@ fn open_members(group: &mut Value<'_>) {
     }
 }
 
-/// Later versions are read by what is known of them.
+/// Decodes an embedded message. For a newer version, only the known fields are read.
 fn opened<'a>(message: &str, value: &Value<'a>) -> Option<Value<'a>> {
     let Value::Bytes(std::borrow::Cow::Borrowed(bytes)) = value else { return None };
     let shape = CONSUMER_PROTOCOL.iter().find(|shape| shape.name == message)?;
@@ -177,7 +177,7 @@ fn opened<'a>(message: &str, value: &Value<'a>) -> Option<Value<'a>> {
     shape.read(&mut reader, version.min(shape.versions.max)).ok()
 }
 
-/// A record of Kafka's controllers: the frame's version, the type and its version, each a varint.
+/// Decodes a KRaft metadata record. It starts with three varints: frame version, record type and record version.
 fn metadata(value: &[u8]) -> Result<String, Trouble> {
     let mut reader = Reader::new(value);
     let (_, kind, version) = (reader.varint()?, reader.varint()?, reader.varint()?);

@@ -1,8 +1,8 @@
-//! Up: what a client before 0.11 produced becomes one batch, record by record, in bounded memory.
+//! Up-converts a message set from a client older than 0.11 into one record batch, record by record, in bounded memory.
 //!
-//! Offsets that the client wrote mean nothing: records get theirs by their order. Kafka 3.9 does the same, because some
-//! clients wrote wrong ones into wrappers of magic 1. What a partition demands of any batch (keys, timestamps, its size) is
-//! asked of the result by whoever appends it.
+//! The client's offsets are ignored, and records are numbered in order. Kafka 3.9 does the same, because some clients
+//! wrote wrong offsets into magic 1 wrappers. The caller validates the result like any other batch (keys, timestamps,
+//! size) before appending it.
 
 use super::message::{self, Message, PREFIX_LEN};
 use super::{Magic, MessageSetError, messages};
@@ -13,20 +13,20 @@ use crate::batch::{Attributes, BatchHeader, HEADER_LEN};
 use crate::compress::{Codec, CompressError, Decoder, Encoder};
 use std::io::Read;
 
-/// What the conversion may cost.
+/// The limits and target codec of a conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UpRules {
-    /// `max.message.bytes`: the batch grows no larger.
+    /// The maximum size of the batch: `max.message.bytes`.
     pub batch_bytes_max: usize,
-    /// Plain bytes that a wrapper may expand to.
+    /// The maximum decompressed size of a wrapper message.
     pub plain_bytes_max: usize,
-    /// Bytes of one message inside a wrapper: that much of it is in memory at a time.
+    /// The maximum size of an inner message. One is held in memory at a time.
     pub message_bytes_max: usize,
     /// The batch's codec and level; `None` keeps the wrapper's.
     pub codec: Option<(Codec, Option<i32>)>,
 }
 
-/// The record batch, at offset 0, of all messages in `set`.
+/// Converts all messages in `set` into one record batch with base offset 0.
 pub fn up(set: &[u8], rules: &UpRules) -> Result<Vec<u8>, MessageSetError> {
     let mut all = messages(set);
     let first = all.next().ok_or(MessageSetError::Empty)??;
@@ -48,7 +48,7 @@ pub fn up(set: &[u8], rules: &UpRules) -> Result<Vec<u8>, MessageSetError> {
     batch.finish()
 }
 
-/// The batch of what is in a wrapper.
+/// Converts the inner messages of a compressed wrapper into a batch.
 fn unwrap(wrapper: &Message<'_>, rules: &UpRules) -> Result<Vec<u8>, MessageSetError> {
     let codec = wrapper.wrapper_codec()?;
     if wrapper.has_append_time() {
@@ -101,20 +101,20 @@ impl Inner<'_> {
         Ok(Some(message))
     }
 
-    /// Reads `count` bytes, or fewer at the end; memory grows with what is really there.
+    /// Reads `count` bytes, or fewer at the end of the input. The buffer grows only as data arrives.
     fn append(&mut self, bytes: &mut Vec<u8>, count: usize) -> Result<(), CompressError> {
         let read = self.plain.by_ref().take(count as u64).read_to_end(bytes);
         read.map(drop).map_err(|error| CompressError::from_io(self.codec, error))
     }
 }
 
-/// A batch in the making, of which only what is compressed already is kept.
+/// Builds a batch incrementally, compressing records as they are added.
 struct BatchWriter {
     header: BatchHeader,
     body: Encoder,
     body_bytes_max: usize,
     batch_bytes_max: usize,
-    /// Varints of one record, as a piece.
+    /// Scratch buffer for the varints of one record.
     piece: Vec<u8>,
 }
 

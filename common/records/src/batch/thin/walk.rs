@@ -23,7 +23,7 @@ pub(super) struct RecordSpan {
     pub(super) timestamp_delta: i64,
 }
 
-/// How far one has come in a batch; a copy goes on from there, too.
+/// A cursor over the records of a batch. A copy resumes from the same position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Walk {
     at: usize,

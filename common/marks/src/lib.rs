@@ -1,9 +1,9 @@
-//! Two kinds of marks in production code, for the simulator's own examination.
+//! Coverage marks and planted bugs in production code, which test the simulator itself.
 //!
-//! [`reached!`] says that a rare state was seen: a campaign that never reached it proves nothing about it. A mark costs one
-//! relaxed load after its first hit. [`injected_bug!`] guards a one-line bug: it is `false`, and its branch is gone, unless
-//! the whole build was made with `--cfg planted`; then one bug at a time can be switched on, to see that it is caught.
-//! The lists of both live in `sim`, whose tests hold them against the sources.
+//! [`reached!`] records that a rare state occurred: a campaign that never reaches a state proves nothing about it. A
+//! mark costs one relaxed load after its first hit. [`injected_bug!`] guards a one-line bug. It is `false`, and its
+//! branch is compiled out, unless the build uses `--cfg planted`; then one bug at a time can be enabled to check that
+//! it is detected. `sim` lists both kinds, and its tests compare the lists with the sources.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -15,14 +15,14 @@ pub const PLANTED_VARIABLE: &str = "RINGLOG_PLANTED";
 
 static REACHED: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
 
-/// A place in the code, hit or not.
+/// A coverage mark: a code location, and whether it was reached.
 pub struct Mark {
     name: &'static str,
     hit: AtomicBool,
 }
 
 impl Mark {
-    /// One that was not hit yet.
+    /// Creates a mark that has not been reached.
     pub const fn new(name: &'static str) -> Mark {
         Mark { name, hit: AtomicBool::new(false) }
     }

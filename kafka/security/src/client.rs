@@ -1,4 +1,5 @@
-//! What a client shows to brokers, and a blocking connection that has shown it: for the command line, and for a node before its shards run.
+//! A client's TLS and SASL configuration, and a blocking connection that uses it. For the command line, and for a node
+//! before its shards start.
 
 use crate::listener::Protocol;
 use crate::sasl::client::{Credentials, Login, Progress};
@@ -12,22 +13,22 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Most bytes that are read from a socket at a time.
+/// Maximum size of one socket read.
 const READ_BYTES: usize = 64 << 10;
-/// Longest answer during a login.
+/// Maximum size of a response during authentication.
 const ANSWER_BYTES_MAX: usize = 512 << 10;
 
 /// TLS, SASL, both or neither.
 #[derive(Clone, Debug, Default)]
 pub struct Protection {
-    /// Where the protocol has TLS.
+    /// Present if the security protocol uses TLS.
     pub tls: Option<Connector>,
-    /// Where it has SASL.
+    /// Present if the security protocol uses SASL.
     pub login: Option<Arc<Credentials>>,
 }
 
 impl Protection {
-    /// By a client's properties; blocks.
+    /// Reads the configuration from a client's properties; blocks.
     pub fn of_client(keys: Keys<'_>, protocol: Protocol) -> Result<Protection, SettingError> {
         let login = protocol.has_sasl().then(|| Credentials::of_client(keys)).transpose()?;
         Ok(Protection {
@@ -36,7 +37,8 @@ impl Protection {
         })
     }
 
-    /// Shakes hands and logs in, on a `socket` to `host` whose timeouts are set. A refusal is `PermissionDenied`.
+    /// Performs the TLS handshake and SASL authentication on `socket`, which is connected to `host` and has its
+    /// timeouts set. A rejection is reported as `PermissionDenied`.
     pub fn open(&self, socket: TcpStream, host: &str) -> io::Result<Stream> {
         let tls = self.tls.as_ref().map(|tls| tls.begin(host)).transpose().map_err(refusal)?;
         let mut stream = Stream {
@@ -59,15 +61,15 @@ impl Protection {
     }
 }
 
-/// A connection to a broker. What is read from it is plain.
+/// A connection to a broker. Reads return plaintext.
 #[derive(Debug)]
 pub struct Stream {
-    /// For its timeouts, and for what was [sealed](Stream::seal).
+    /// Exposed for setting timeouts and for writing the output of [`Stream::seal`].
     pub socket: TcpStream,
     tls: Option<ClientSession>,
-    /// What the socket is read into.
+    /// The buffer for socket reads.
     room: Vec<u8>,
-    /// What was decrypted, and how much of it was read.
+    /// Decrypted bytes, and how many of them were consumed.
     plain: Vec<u8>,
     read: usize,
     login: Option<Arc<Credentials>>,
@@ -75,29 +77,29 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// What has to be written to the socket, in the order of the calls, so that the peer gets `bytes`.
+    /// Encrypts `bytes` if the connection uses TLS. The results must be written to the socket in call order.
     pub fn seal(&mut self, bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         let Some(tls) = &mut self.tls else { return Ok(bytes) };
         tls.seal(&[bytes]).map_err(io::Error::other)
     }
 
-    /// Seals and writes.
+    /// Encrypts `bytes` if the connection uses TLS, and writes them.
     pub fn send(&mut self, bytes: Vec<u8>) -> io::Result<()> {
         let sealed = self.seal(bytes)?;
         self.socket.write_all(&sealed)
     }
 
-    /// Whether something can be read although the socket has nothing.
+    /// Whether buffered data can be read without waiting for the socket.
     pub fn has_unread(&self) -> bool {
         self.read < self.plain.len()
     }
 
-    /// Whether the session is about to end, so that it is time to [log in](Stream::log_in) again.
+    /// Whether the session is about to expire, so that it is time to [re-authenticate](Stream::log_in).
     pub fn is_expiring(&self) -> bool {
         self.renew_at.is_some_and(|at| at <= Instant::now())
     }
 
-    /// Logs in, if the protocol has that. No answer may be on its way.
+    /// Authenticates, if the protocol uses SASL. No response may be in flight.
     pub fn log_in(&mut self) -> io::Result<()> {
         let Some(credentials) = self.login.clone() else { return Ok(()) };
         if let Some(proxy) = credentials.proxy() {
@@ -124,14 +126,14 @@ impl Stream {
         }
     }
 
-    /// Decrypts what one read of the socket brings; how many bytes that were.
+    /// Reads from the socket once and decrypts the data. Returns the number of bytes read.
     fn receive(&mut self) -> io::Result<usize> {
         let (Some(tls), room) = (&mut self.tls, &mut self.room) else { return Ok(0) };
         room.resize(READ_BYTES, 0);
         let count = self.socket.read(room)?;
         self.plain.drain(..std::mem::take(&mut self.read));
         if let Err(error) = tls.receive(&mut room[..count], |plain| self.plain.extend_from_slice(plain)) {
-            // The peer's log should say why, too.
+            // Send the TLS alert, so that the peer can log the reason too.
             let _ = self.socket.write_all(&tls.take_alert());
             return Err(refusal(error));
         }

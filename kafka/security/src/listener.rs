@@ -1,4 +1,5 @@
-//! What a listener asks of its clients, as far as a broker has to know it. Its certificates are [`tls::config`](crate::tls::config)'s.
+//! A listener's authentication requirements. Its own certificates are configured in
+//! [`tls::config`](crate::tls::config).
 
 use crate::sasl::server::Offer;
 use crate::settings::{Keys, SettingError};
@@ -19,10 +20,10 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// Their names, by number.
+    /// The protocol names, indexed by id.
     pub const NAMES: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
-    /// By its name, in any case.
+    /// Looks up a protocol by name, ignoring case.
     pub fn named(name: &str) -> Option<Protocol> {
         let all = [Protocol::Plaintext, Protocol::Ssl, Protocol::SaslPlaintext, Protocol::SaslSsl];
         all.into_iter().find(|it| it.name().eq_ignore_ascii_case(name.trim()))
@@ -33,31 +34,31 @@ impl Protocol {
         Protocol::NAMES[self as usize]
     }
 
-    /// Whether it encrypts.
+    /// Whether the protocol uses TLS.
     pub fn has_tls(self) -> bool {
         matches!(self, Protocol::Ssl | Protocol::SaslSsl)
     }
 
-    /// Whether its clients log in.
+    /// Whether the protocol uses SASL.
     pub fn has_sasl(self) -> bool {
         matches!(self, Protocol::SaslPlaintext | Protocol::SaslSsl)
     }
 }
 
-/// Whether clients show a certificate.
+/// Whether clients present a certificate (mTLS).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Certificates {
-    /// They are not asked.
+    /// No certificate is requested.
     #[default]
     None,
-    /// They may.
+    /// A certificate is optional.
     Requested,
-    /// They must.
+    /// A certificate is required.
     Required,
 }
 
 impl Certificates {
-    /// By `ssl.client.auth`. As in Kafka, a listener with SASL heeds only its own form of the key.
+    /// Reads `ssl.client.auth`. As in Kafka, a SASL listener honours only the listener-prefixed key.
     pub fn read(keys: Keys<'_>, protocol: Protocol) -> Result<Certificates, SettingError> {
         let is_heeded = !protocol.has_sasl() || keys.name(CLIENT_AUTH) != CLIENT_AUTH;
         match keys.get(CLIENT_AUTH).filter(|_| is_heeded).unwrap_or("none").to_ascii_lowercase().as_str() {
@@ -69,22 +70,23 @@ impl Certificates {
     }
 }
 
-/// See the module.
+/// The security settings of one listener.
 #[derive(Clone, Debug, Default)]
 pub struct ListenerSecurity {
-    /// What it speaks.
+    /// The security protocol.
     pub protocol: Protocol,
-    /// What its clients show.
+    /// Whether clients present a certificate.
     pub certificates: Certificates,
-    /// What makes a user of a certificate's subject.
+    /// Maps a certificate's subject to a principal.
     pub rules: MappingRules,
-    /// The mechanisms of SASL; at least one if the protocol has that.
+    /// The enabled SASL mechanisms; at least one if the protocol uses SASL.
     pub offers: Vec<Offer>,
 }
 
 impl ListenerSecurity {
-    /// Reads a listener's settings; blocks. `has_tls` where its protocol or its transport has. `jaas_file` is the text of the file that
-    /// the JVM would have been given. What is followed in part is added to `warnings`.
+    /// Reads a listener's settings; blocks. `has_tls` is true if its protocol or its transport uses TLS. `jaas_file` is
+    /// the content of the JAAS file that Kafka's JVM would be given. Partly supported settings are reported in
+    /// `warnings`.
     pub fn read(
         keys: Keys<'_>,
         protocol: Protocol,
@@ -107,7 +109,7 @@ impl ListenerSecurity {
         Ok(listener)
     }
 
-    /// Whether every client has to prove who it is.
+    /// Whether every client must authenticate.
     pub fn has_login(&self) -> bool {
         self.protocol.has_sasl() || self.certificates == Certificates::Required
     }

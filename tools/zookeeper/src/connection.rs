@@ -1,7 +1,7 @@
-//! One client: frames out of its bytes, its session, the answer to each request. What connections share is in `server`.
+//! One client connection: framing, the session, and request handling. State that connections share is in `server`.
 //!
-//! A session owns no znode here, so nothing is kept of it beyond its connection. Unlike ZooKeeper, every node therefore takes up
-//! any session that a client names, and tells no client that its session has expired.
+//! Sessions own no znodes here, so no session state outlives its connection. Unlike ZooKeeper, every node therefore
+//! resumes any session that a client names, and never reports a session as expired.
 
 use crate::limits::{
     FRAME_BYTES_MAX, GRACE_MS, GREETING_BYTES_MAX, NOTICE_PATH_CHARS_MAX, SESSION_MS_MAX, SESSION_MS_MIN,
@@ -15,7 +15,7 @@ use crate::wire::{Reader, Writer};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-/// The xid of a frame that answers no request.
+/// The xid of a watch notification.
 const NOTIFICATION_XID: i32 = -1;
 /// The state that a notification names: `SyncConnected`.
 const CONNECTED: i32 = 3;
@@ -35,23 +35,23 @@ enum Code {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// The client has yet to ask for a session, and gets this one unless it brings its own.
+    /// The client has not requested a session yet. It gets this one unless it resumes its own.
     New {
         session: i64,
     },
     Session {
         timeout_ms: u64,
     },
-    /// Nothing more is read; the connection is over once all is sent.
+    /// Nothing more is read. The connection closes once all output is sent.
     Ending,
 }
 
-/// What one [`Connection::step`] came to.
+/// The result of one [`Connection::step`].
 pub(crate) enum Step {
     /// The client has to send or to read first.
     Waiting,
     Answered,
-    /// Answered with an error that the operator hears of.
+    /// The request got an error response, which is also reported to the operator.
     Refused(Reason),
     /// A four-letter word, which the server answers.
     Word([u8; 4]),
@@ -61,7 +61,7 @@ pub(crate) enum Step {
 pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
     pub(crate) state: State,
-    /// Only a whole request moves it: a trickle of bytes holds no connection open.
+    /// Only a complete request extends the deadline, so a trickle of bytes cannot keep a connection open.
     pub(crate) deadline_ms: u64,
     pub(crate) input: VecDeque<u8>,
     pub(crate) output: VecDeque<u8>,
@@ -92,7 +92,7 @@ impl Connection {
         self.input.capacity() + self.output.capacity() + self.watches.held_bytes()
     }
 
-    /// Answers the next request. After an error the connection is of no use.
+    /// Handles the next request. After an error the connection must be closed.
     pub(crate) fn step(&mut self, tree: &Tree, now_ms: u64) -> Result<Step, Reason> {
         if !self.is_reading() || self.input.len() < 4 {
             return Ok(Step::Waiting);
@@ -119,7 +119,7 @@ impl Connection {
         Ok(step)
     }
 
-    /// Tells the client of the events that it watches for.
+    /// Notifies the client of the events that it watches.
     pub(crate) fn handle_events(&mut self, events: &[(String, Event)]) {
         if self.watches.path_count() == 0 {
             return;
@@ -131,13 +131,13 @@ impl Connection {
         }
     }
 
-    /// Ends once what was answered is sent.
+    /// Closes the connection once the pending responses are sent.
     pub(crate) fn end(&mut self) {
         (self.state, self.input, self.watches) = (State::Ending, VecDeque::new(), Watches::default());
     }
 
     fn greet(&mut self, greeting: &Greeting, new_session: i64, tree: &Tree) {
-        // A ZooKeeper that does not serve yet hangs up too, and the client tries the next.
+        // A ZooKeeper server that is not serving yet also closes the connection, and the client tries the next server.
         if tree.count() == 0 {
             return self.end();
         }
@@ -215,14 +215,14 @@ impl Connection {
                 }
                 Ok(w)
             }
-            // Credentials change nothing: every client may read, and none may write.
+            // Credentials are ignored: every client may read, and none may write.
             Request::Ping | Request::Auth => Ok(w),
             Request::Sasl => Err(Code::AuthFailed),
             Request::Close => {
                 self.end();
                 Ok(w)
             }
-            // Readers make sure of a path by creating it, and go on after this error.
+            // Readers ensure that a path exists by creating it, and tolerate this error.
             Request::Create(path) if find(path).is_ok() => Err(Code::NodeExists),
             Request::Create(_) | Request::Write { .. } => Err(Code::NoAuth),
             Request::Unknown(_) => Err(Code::Unimplemented),

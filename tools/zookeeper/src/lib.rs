@@ -1,7 +1,7 @@
-//! What ZooKeeper showed of a Kafka cluster, over ZooKeeper's client protocol, for reading only.
+//! A read-only view of a Kafka cluster's znodes, served over ZooKeeper's client protocol.
 //!
-//! [`Server`] is a machine: it takes a [`Cluster`], the bytes of clients and the time, and gives bytes back. The sockets, and how
-//! the metadata become a `Cluster`, are in the `node` crate.
+//! [`Server`] is a state machine without I/O: it takes a [`Cluster`], client bytes and the time, and returns bytes. The
+//! `node` crate owns the sockets and builds the `Cluster` from the metadata.
 //!
 //! A node serves its local metadata, which lags slightly and is stale while the node is isolated. Rapid changes may be
 //! merged. After a restart it accepts no sessions until it has found the controller.

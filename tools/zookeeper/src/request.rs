@@ -1,4 +1,4 @@
-//! What clients ask, decoded. The numbers are those of ZooKeeper's `ZooDefs.OpCode`; the answers are in `connection`.
+//! Decodes client requests. The opcodes are ZooKeeper's `ZooDefs.OpCode`; responses are built in `connection`.
 
 use crate::notice::Reason;
 use crate::watches::Watch;
@@ -12,7 +12,7 @@ pub(crate) struct Greeting {
     pub(crate) timeout_ms: i32,
     /// 0 asks for a new session.
     pub(crate) session: i64,
-    /// Clients from 3.4 on end with a flag, and expect one at the end of the answer.
+    /// Clients since 3.4 append a read-only flag, and expect one at the end of the response.
     pub(crate) has_read_only_flag: bool,
 }
 
@@ -26,7 +26,7 @@ impl Greeting {
     }
 }
 
-/// Any later frame, behind its xid. Of a write only the path is read.
+/// Any later request, after its xid. For a write, only the path is decoded.
 pub(crate) enum Request<'a> {
     Exists { path: &'a str, watch: bool },
     Data { path: &'a str, watch: bool },
@@ -84,7 +84,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// A list of paths for each of `kinds`. Every path takes bytes of the frame, which bounds the loop whatever a count says.
+/// Reads a list of paths for each of `kinds`. Each path consumes input, so the frame's size bounds the loop.
 fn set_watches<'a>(r: &mut Reader<'a>, kinds: &[Watch]) -> Result<Request<'a>, Reason> {
     let seen_zxid = r.long()?;
     let mut watches = Vec::new();

@@ -1,4 +1,5 @@
-//! A client's side of a login, as frames of Kafka's protocol: for the command line and for the links between nodes.
+//! The client side of SASL authentication, as Kafka protocol frames. For the command line and for connections between
+//! nodes.
 
 use super::bearer::TokenSource;
 use super::jaas::{self, Options};
@@ -13,13 +14,13 @@ use protocol::{ErrorCode, Reader};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Of both requests; Kafka has them since 2.2.
+/// The version of SaslHandshake and SaslAuthenticate. Kafka supports both since 2.2.
 const VERSION: i16 = 1;
-/// Java's client keeps numbers like this one for logins, too.
+/// The Java client also reserves the highest correlation ids for SASL.
 const CORRELATION_ID: i32 = i32::MAX;
 const NONSENSE: &str = "its SASL response is not in Kafka's protocol; does the listener use TLS?";
 
-/// Who a client says that it is.
+/// A client's SASL credentials.
 #[derive(Debug)]
 pub struct Credentials(Proof);
 
@@ -29,7 +30,7 @@ enum Proof {
         user: String,
         password: Secret<String>,
     },
-    /// With the result of the slow step, which the next connection needs again.
+    /// Caches the salted password, which is slow to compute, for later connections.
     Scram {
         hash: Hash,
         user: String,
@@ -42,7 +43,7 @@ enum Proof {
 }
 
 impl Credentials {
-    /// Of a user who has typed both, for PLAIN or SCRAM.
+    /// Creates PLAIN or SCRAM credentials from a user name and password.
     pub fn of_user(mechanism: Mechanism, name: &str, password: &str) -> Result<Credentials, SettingError> {
         let options =
             [("username", name), ("password", password)].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
@@ -59,7 +60,7 @@ impl Credentials {
         if let Proof::Proxy(proxy) = &self.0 { Some(proxy) } else { None }
     }
 
-    /// By a client's `sasl.mechanism` and `sasl.jaas.config`, or librdkafka's `sasl.username` and `sasl.password`.
+    /// Reads a client's `sasl.mechanism` and `sasl.jaas.config`, or librdkafka's `sasl.username` and `sasl.password`.
     pub fn of_client(keys: Keys<'_>) -> Result<Credentials, SettingError> {
         let mechanism = keys.get("sasl.mechanism").or(keys.get("sasl.mechanisms")).and_then(Mechanism::named);
         let mechanism = mechanism.ok_or_else(|| keys.error("sasl.mechanism", SPOKEN))?;
@@ -70,7 +71,8 @@ impl Credentials {
         Credentials::new(keys, mechanism, &options, jaas::KEY)
     }
 
-    /// Those that a node shows at the listener of other nodes, by its own settings of that listener and the mechanism in `key`.
+    /// Reads the credentials that a node presents to other nodes, from its own settings for that listener. `key` is the
+    /// setting that names the mechanism.
     pub fn of_node(keys: Keys<'_>, key: &str, jaas_file: Option<&str>) -> Result<Credentials, SettingError> {
         let mechanism = keys.get(key).and_then(Mechanism::named).ok_or_else(|| keys.error(key, SPOKEN))?;
         let options = jaas::of_listener(keys, mechanism, jaas_file)?.unwrap_or_default();
@@ -97,7 +99,7 @@ impl Credentials {
         }))
     }
 
-    /// What it speaks.
+    /// The SASL mechanism.
     pub fn mechanism(&self) -> Mechanism {
         match &self.0 {
             Proof::Plain { .. } => Mechanism::Plain,
@@ -115,32 +117,32 @@ impl Credentials {
         }
     }
 
-    /// The user of SCRAM that it is, as a server would keep it; slow.
+    /// The SCRAM user name and salted password, for storing on a server; slow.
     pub fn as_user(&self) -> Option<(String, Salted)> {
         let Proof::Scram { hash, user, password, is_token: false, .. } = &self.0 else { return None };
         let salt = crate::word(&crate::random::<WORD_LEN>(), WORD_LEN).into_bytes();
         Some((user.clone(), Salted::new(*hash, password.0.as_bytes(), salt, *ITERATIONS.start())))
     }
 
-    /// Fetches a token, if it has them and one is due; blocks.
+    /// Fetches a new token if these credentials use tokens and a refresh is due; blocks.
     pub fn refresh(&self) -> Result<(), String> {
         if let Proof::Bearer(source) = &self.0 { source.refresh() } else { Ok(()) }
     }
 }
 
-/// What follows from an answer.
+/// The result of handling a response.
 #[derive(Debug)]
 pub enum Progress {
-    /// This frame, with its length.
+    /// Send this frame, which includes its length prefix.
     Send(Vec<u8>),
-    /// The login holds.
+    /// Authentication succeeded.
     Done {
-        /// After so many milliseconds it has to be made again.
+        /// The time after which the client must re-authenticate, in milliseconds.
         renew_after_ms: Option<u64>,
     },
 }
 
-/// One login under way: each frame that it gives has one answer.
+/// An authentication in progress. Each request frame gets exactly one response.
 #[derive(Debug)]
 pub struct Login {
     credentials: Arc<Credentials>,
@@ -151,20 +153,20 @@ pub struct Login {
 enum Awaits {
     Handshake,
     Challenge(First),
-    /// This very message.
+    /// Exactly this final message.
     End(Secret<String>),
     /// The end of an OAUTHBEARER exchange whose error, kept here, was acknowledged. Only then does a broker log the reason.
     Refusal(String),
 }
 
 impl Login {
-    /// With its first frame.
+    /// Starts authentication, and returns the first request frame.
     pub fn begin(credentials: Arc<Credentials>) -> (Login, Vec<u8>) {
         let first = frame(&SaslHandshakeRequest { mechanism: credentials.mechanism().name().into() });
         (Login { credentials, awaits: Awaits::Handshake }, first)
     }
 
-    /// Takes an answer's frame, without its length. The error is for the operator.
+    /// Handles a response frame without its length prefix. The error is a message for the operator.
     pub fn answered(&mut self, answer: &[u8]) -> Result<Progress, String> {
         let (awaits, message) = match (&self.awaits, &self.credentials.0) {
             (Awaits::Handshake, proof) => {

@@ -11,7 +11,7 @@ mod bearer;
 
 use scram::Hash;
 
-/// The mechanisms that are spoken here.
+/// The supported SASL mechanisms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
     /// RFC 4616.
@@ -22,12 +22,12 @@ pub enum Mechanism {
     Bearer,
 }
 
-/// What is said of a mechanism that is none of them.
+/// The error text for an unsupported mechanism.
 const SPOKEN: &str =
     "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are supported, GSSAPI (Kafka's default) is not";
 
 impl Mechanism {
-    /// By its name.
+    /// Looks up a mechanism by name.
     pub fn named(name: &str) -> Option<Mechanism> {
         let all = [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512), Mechanism::Bearer];
         all.into_iter().find(|it| it.name().eq_ignore_ascii_case(name))
@@ -43,7 +43,7 @@ impl Mechanism {
         }
     }
 
-    /// The class by which a line of JAAS is known to be about it.
+    /// The login module class that identifies this mechanism's JAAS entry.
     fn module(self) -> &'static str {
         match self {
             Mechanism::Plain => "org.apache.kafka.common.security.plain.PlainLoginModule",

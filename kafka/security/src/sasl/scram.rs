@@ -12,9 +12,9 @@ use base64::engine::general_purpose::STANDARD;
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
-/// Those that Kafka takes; the least is the default.
+/// The iteration counts that Kafka accepts. The minimum is the default.
 pub const ITERATIONS: RangeInclusive<i32> = 4096..=16384;
-/// Letters of a salt or a nonce of ours.
+/// The length of a generated salt or nonce, in characters.
 pub const WORD_LEN: usize = 25;
 
 /// The two mechanisms, with Kafka's numbers.
@@ -26,7 +26,7 @@ pub enum Hash {
     Sha512 = 2,
 }
 
-/// What a server keeps of a password.
+/// The credential that a server stores in place of a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are those of RFC 5802")]
 pub struct Credential {
@@ -36,7 +36,7 @@ pub struct Credential {
     pub server_key: Secret<Vec<u8>>,
 }
 
-/// A password as it travels to a server that is to keep it.
+/// A salted password, as sent to a server to create a credential.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are those of RFC 5802")]
 pub struct Salted {
@@ -47,7 +47,7 @@ pub struct Salted {
 }
 
 impl Hash {
-    /// By Kafka's number.
+    /// Looks up a mechanism by Kafka's id.
     pub fn of(number: i8) -> Option<Hash> {
         [Hash::Sha256, Hash::Sha512].into_iter().find(|hash| *hash as i8 == number)
     }
@@ -80,7 +80,8 @@ impl Salted {
         Salted { hash, salt, iterations, password: Secret(salted) }
     }
 
-    /// By the words of Kafka's tools: `password=…` or `salt=…,saltedpassword=…`, and `iterations=…`. Also the `name=…` among them.
+    /// Parses the syntax of Kafka's tools: `password=…` or `salt=…,saltedpassword=…`, and `iterations=…`. Also returns
+    /// the value of `name=…`, if present.
     pub fn parse(hash: Hash, text: &str) -> Result<(Option<String>, Salted), String> {
         let (mut name, mut password, mut salt, mut salted, mut iterations) =
             (None, None, None, None, *ITERATIONS.start());
@@ -117,13 +118,13 @@ impl Salted {
         Ok((name, salted))
     }
 
-    /// The words that [`Salted::parse`] makes this of, without the password.
+    /// Formats this in the syntax of [`Salted::parse`], without the plaintext password.
     pub fn words(&self) -> String {
         let [salt, salted] = [&self.salt, &self.password.0].map(|bytes| STANDARD.encode(bytes));
         format!("iterations={},salt={salt},saltedpassword={salted}", self.iterations)
     }
 
-    /// What a server keeps.
+    /// Derives the credential that a server stores.
     pub fn credential(&self) -> Credential {
         Credential {
             salt: self.salt.clone(),
@@ -133,12 +134,13 @@ impl Salted {
         }
     }
 
-    /// What stands for a delegation token with this `hmac`; slow.
+    /// Derives the salted password of a delegation token from its `hmac`; slow.
     pub fn of_token(hash: Hash, hmac: &[u8], salt: Vec<u8>) -> Salted {
         Salted::new(hash, STANDARD.encode(hmac).as_bytes(), salt, *ITERATIONS.start())
     }
 
-    /// A client's last message behind its `first` and the server's `challenge`, and what the server has to answer.
+    /// Returns the client's final message, given its `first` and the server's `challenge`, and the expected server
+    /// response.
     pub(super) fn prove(&self, first: &First, challenge: &Challenge<'_>) -> (String, String) {
         let bare = format!("c={},r={}", STANDARD.encode(&first.header), challenge.nonce);
         let (said, credential) = (format!("{},{},{bare}", first.bare, challenge.text), self.credential());
@@ -160,7 +162,7 @@ impl Credential {
         let mut parts = bare.split(',');
         let (binding, nonce) = (parts.next()?.strip_prefix("c=")?, parts.next()?.strip_prefix("r=")?);
         let own = Challenge::parse(challenge)?.nonce;
-        // librdkafka before 2.6.1 puts its own nonce before the whole once more, and Kafka lets it.
+        // librdkafka before 2.6.1 prepends its own nonce a second time, which Kafka accepts.
         let is_ours = nonce == own || nonce.strip_prefix(&first.nonce) == Some(own);
         let (said, proof) = (format!("{},{challenge},{bare}", first.bare), STANDARD.decode(proof).ok()?);
         let client_key = xor(&proof, &hash.sign(&self.stored_key.0, &said));
@@ -181,7 +183,7 @@ pub(super) struct First {
     pub(super) header: String,
     pub(super) bare: String,
     pub(super) user: String,
-    /// Whom it wants to act as.
+    /// The authorization identity (`authzid`).
     pub(super) acts_as: Option<String>,
     pub(super) nonce: String,
     /// The user is the id of a delegation token.
@@ -234,7 +236,7 @@ impl<'a> Challenge<'a> {
     }
 }
 
-/// A name as SASL writes it between commas.
+/// Decodes a SASL name, in which commas and equals signs are escaped.
 pub(super) fn unescape(name: &str) -> Option<String> {
     let is_sound = !name.is_empty() && !name.replace("=2C", "").replace("=3D", "").contains(['=', '\0']);
     is_sound.then(|| name.replace("=2C", ",").replace("=3D", "="))

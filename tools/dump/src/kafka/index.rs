@@ -1,5 +1,5 @@
-//! Kafka's files beside a segment: the indexes of offsets and of times, aborted transactions, and snapshots of producers. Ringlog reads
-//! none of them; they are there where a Kafka wrote the folder.
+//! Prints Kafka's offset index, time index, transaction index and producer snapshots. Ringlog uses none of these files;
+//! they exist only in directories that Kafka wrote.
 
 use super::DumpLogArgs;
 use super::findings::{Findings, Kind};
@@ -17,7 +17,7 @@ const TIME_ENTRY: usize = 12;
 /// Bytes of an entry of `.txnindex`: a version and four numbers.
 const TRANSACTION_ENTRY: usize = 34;
 
-/// An offset, and where the batch begins that ends with it.
+/// An index entry: a batch's last offset and its position.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     offset: i64,
@@ -134,7 +134,7 @@ pub(super) fn transactions(path: &Path, out: &mut impl Write) -> io::Result<Opti
 /// `.snapshot`.
 pub(super) fn producers(path: &Path, out: &mut impl Write) -> io::Result<Option<String>> {
     let bytes = fs::read(path)?;
-    /// Where the bytes begin that the checksum is about.
+    /// The position at which the checksummed bytes start.
     const SUMMED: usize = 6;
     let stored = bytes.get(2..SUMMED).and_then(|sum| sum.try_into().ok()).map(u32::from_be_bytes);
     if stored != Some(protocol::crc::crc32c(bytes.get(SUMMED..).unwrap_or_default())) {
@@ -157,7 +157,7 @@ fn producer_lines(bytes: &[u8]) -> Result<String, DecodeError> {
             "producerId: {id} producerEpoch: {epoch} coordinatorEpoch: {coordinator} currentTxnFirstOffset: {} lastTimestamp: {time}",
             if open < 0 { "OptionalLong.empty".to_owned() } else { format!("OptionalLong[{open}]") },
         );
-        // Those that have written nothing but the end of a transaction have no batch.
+        // A producer that has only a transaction marker has no batch metadata.
         if last_offset >= 0 {
             let first_sequence = last_sequence.wrapping_sub(delta) & i32::MAX;
             lines += &format!(
@@ -170,7 +170,7 @@ fn producer_lines(bytes: &[u8]) -> Result<String, DecodeError> {
     Ok(lines)
 }
 
-/// The file of the same segment with that ending, which an index is held against.
+/// The same segment's file with this extension, against which an index is verified.
 fn beside(path: &Path, kind: &str) -> io::Result<PathBuf> {
     let other = path.with_extension(kind);
     match other.try_exists()? {
@@ -188,7 +188,7 @@ fn offset_entries(bytes: &[u8], base: i64) -> Vec<Entry> {
     bytes.chunks_exact(OFFSET_ENTRY).filter_map(entry).collect()
 }
 
-/// Kafka reserves space behind the last entry: it reads as zeros, so the first offset stands there once more.
+/// Strips the space that Kafka preallocates after the last entry. It is zero-filled, so it decodes as the base offset.
 fn used<T>(entries: &[T], is_first: impl Fn(&T) -> bool) -> &[T] {
     let end = entries.iter().skip(1).position(is_first).map_or(entries.len(), |at| at + 1);
     &entries[..end]
@@ -217,7 +217,7 @@ fn headers(log: &File, mut position: u64) -> impl Iterator<Item = (u64, BatchHea
     })
 }
 
-/// The latest time among the records of a batch.
+/// The maximum timestamp of a batch's records.
 fn latest_time(log: &File, position: u64, header: &BatchHeader) -> io::Result<i64> {
     let left = log.metadata()?.len().saturating_sub(position);
     let size = header.size_bytes().filter(|size| *size as u64 <= left).unwrap_or(HEADER_LEN);

@@ -1,8 +1,8 @@
-//! Down: stored batches become the message set that a client before 0.11 understands, within what one answer may take.
+//! Down-converts stored batches into a message set for a client older than 0.11, within the response's size limit.
 //!
-//! Offsets stay. A plain batch becomes plain messages, a compressed one a wrapper of the same codec, which is decompressed and
-//! compressed in a stream. Headers, producers and sequences have no place in messages and are dropped; so are control batches
-//! and such as compaction emptied. zstd is refused, since those clients cannot know it.
+//! Offsets are preserved. An uncompressed batch becomes uncompressed messages. A compressed batch is streamed into a
+//! wrapper message with the same codec. Headers, producer ids and sequences cannot be represented and are dropped, as
+//! are control batches and batches that compaction emptied. zstd is rejected, since these clients do not support it.
 
 use super::Magic;
 use super::message::{self, LOG_APPEND_TIME, Message, PREFIX_LEN};
@@ -13,29 +13,30 @@ use crate::batch::varint::Cursor;
 use crate::batch::{BatchView, Limits, NO_TIMESTAMP, TimestampType, iter_batches};
 use crate::compress::{Chunks, Codec, Encoder, break_header_checksum};
 
-/// What a set may be.
+/// The format and limits of a conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DownRules {
-    /// The format that the version of the request has.
+    /// The message format that the request's version implies.
     pub magic: Magic,
-    /// The offset that was asked for. Plain messages below it are left out, as a wrapper's are not.
+    /// The fetch offset. Uncompressed messages below it are omitted; those inside a wrapper are not.
     pub from: i64,
-    /// Bytes that the client wants at most.
+    /// The client's size limit.
     pub bytes_max: usize,
-    /// What becomes of a first message that is larger.
+    /// How a first message above that limit is handled.
     pub first: First,
-    /// Memory that there is for the set, and for one record on its way.
+    /// The memory available for the message set and for the record being converted.
     pub room_bytes: usize,
-    /// What one compressed batch may cost.
+    /// The limits on decompressing one batch.
     pub limits: Limits,
 }
 
-/// How a client is told of a message that is larger than it wants.
+/// How a first message that exceeds the client's size limit is returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum First {
-    /// It gets the message whole (Fetch 3, KIP-74).
+    /// In full (Fetch 3, KIP-74).
     Whole,
-    /// It gets the beginning, by which it knows, unless the batch that was stored would have fitted (Fetch 0 to 2).
+    /// Truncated, which tells the client that it is too large, unless the stored batch would have fitted (Fetch 0 to
+    /// 2).
     Cut,
 }
 
@@ -44,11 +45,12 @@ pub enum First {
 pub struct Down {
     /// The messages.
     pub set: Vec<u8>,
-    /// The offset behind the last batch that was passed over or converted whole; `None`: there was none.
+    /// The offset after the last batch that was skipped or fully converted; `None` if there was none.
     pub next_offset: Option<i64>,
 }
 
-/// Converts runs of whole batches, as far as the rules allow. Damage behind the first message only ends the set.
+/// Converts runs of complete batches, up to the limits in `rules`. Corruption after the first message ends the set
+/// without an error.
 pub fn down<'a>(runs: impl IntoIterator<Item = &'a [u8]>, rules: &DownRules) -> Result<Down, BatchError> {
     let mut writer = Writer { rules, done: Down::default() };
     for batch in runs.into_iter().flat_map(iter_batches) {
@@ -110,7 +112,7 @@ impl Writer<'_> {
         Ok(Step::On)
     }
 
-    /// Whether what was written from `start` on stays; if it does not, the set is full.
+    /// Whether the bytes written since `start` are kept. If not, the set is full.
     fn keep(&mut self, start: usize, batch: &BatchView<'_>) -> bool {
         let DownRules { bytes_max, first, .. } = *self.rules;
         if self.done.set.len() <= bytes_max {
@@ -132,7 +134,7 @@ impl Writer<'_> {
         let Some(inner) = Inner { batch, codec, magic, room }.compress(&self.rules.limits)? else {
             return Ok(Step::Full);
         };
-        // Compaction has taken the rest of the batch: the client would ask for the same again.
+        // Compaction removed the rest of the batch. Returning it would make the client fetch the same offset again.
         if inner.last_offset < self.rules.from {
             return Ok(Step::On);
         }
@@ -176,7 +178,7 @@ struct Compressed {
 }
 
 impl Inner<'_> {
-    /// Reads record after record and compresses it as a message. `None` where there is no room for it.
+    /// Compresses the records one by one as messages. Returns `None` if they exceed the available memory.
     fn compress(&self, limits: &Limits) -> Result<Option<Compressed>, BatchError> {
         let batch = self.batch;
         let plain = check::plain(batch, limits)?;

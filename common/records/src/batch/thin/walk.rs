@@ -1,8 +1,8 @@
-//! Going through the plain records of a batch as far as compaction looks at them: offset, key, and whether there is a value.
+//! Scans the uncompressed records of a batch for what compaction needs: offset, key, and whether there is a value.
 
 use super::super::{BatchError, BatchView};
 
-/// One record, as far as compaction looks at it.
+/// The fields of a record that compaction needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RawRecord<'a> {
     /// Its offset in the log.
@@ -13,11 +13,11 @@ pub struct RawRecord<'a> {
     pub has_value: bool,
 }
 
-/// Where a record that stays lies in the plain bytes.
+/// The position of a retained record in the uncompressed bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordSpan {
     pub(super) start: usize,
-    /// Behind the timestamp delta.
+    /// The position after the timestamp delta.
     pub(super) rest: usize,
     pub(super) end: usize,
     pub(super) timestamp_delta: i64,
@@ -31,7 +31,7 @@ pub struct Walk {
 }
 
 impl Walk {
-    /// Shows the next records to `visit`, `most` at most; true while there are more.
+    /// Passes up to `most` further records to `visit`. Returns true if more remain.
     pub(super) fn go<'a>(
         &mut self,
         batch: &BatchView<'_>,

@@ -1,7 +1,7 @@
-//! One file: its bytes in the folder underneath, and how to take back what no sync has made durable.
+//! One backing file, with an undo log of its unsynced changes.
 //!
-//! Bytes that are overwritten or cut off are kept until the next sync, so that a sync that loses its data and a power cut
-//! can put them back. Names have no such memory: they are durable at once.
+//! Overwritten or truncated bytes are kept until the next sync, so that a lossy sync or a power failure can restore
+//! them. Directory entries have no undo log: they are durable immediately.
 
 use crate::{errno, lock};
 use std::fs::{File, Metadata, OpenOptions};
@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Mutex;
 
-/// Free bytes that a test allows; `None` is what the folder underneath has.
+/// The free space that a test allows, in bytes. With `None`, only the backing directory limits it.
 #[derive(Default)]
 pub(crate) struct Room(Mutex<Option<u64>>);
 
@@ -23,7 +23,7 @@ impl Room {
         *lock(&self.0)
     }
 
-    /// Bytes that a file wants to grow by: ENOSPC if they are not there.
+    /// Reserves space for a file to grow by `bytes`, or fails with ENOSPC.
     pub(crate) fn take(&self, bytes: u64) -> io::Result<()> {
         let mut left = lock(&self.0);
         match *left {
@@ -40,7 +40,7 @@ impl Room {
     }
 }
 
-/// A change that a power cut takes back: `bytes` were at `at`, and the file was `len` long.
+/// An undo record: `bytes` were at position `at`, and the file's length was `len`.
 struct Undo {
     at: u64,
     bytes: Vec<u8>,
@@ -78,7 +78,7 @@ impl Backed {
         Ok(bytes)
     }
 
-    /// What is at `range` now, as something to put back.
+    /// Captures the `count` bytes at `at` as an undo record.
     fn remember(&self, at: u64, count: u64) -> io::Result<Undo> {
         Ok(Undo { at, bytes: self.read(at, count as usize)?, len: self.file.metadata()?.len() })
     }
@@ -110,12 +110,12 @@ impl Backed {
         Ok(())
     }
 
-    /// Everything written so far is durable. The folder underneath is not synced: this file system decides what lasts.
+    /// Marks all writes as durable. The backing file is not synced, because durability is only simulated.
     pub(crate) fn sync(&self) {
         lock(&self.unsynced).clear();
     }
 
-    /// Takes back everything since the last sync.
+    /// Reverts all changes since the last sync.
     pub(crate) fn lose_unsynced(&self, room: &Room) -> io::Result<()> {
         let mut unsynced = lock(&self.unsynced);
         let before = self.file.metadata()?.len();

@@ -1,4 +1,4 @@
-//! The machine: one tree, its connections, and the bounds that they share.
+//! The server's state machine: one znode tree, its connections, and their shared limits.
 
 use crate::cluster::Cluster;
 use crate::connection::{Connection, State, Step};
@@ -10,11 +10,11 @@ use crate::words;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
-/// Names a connection; never used twice.
+/// Identifies a connection. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(u64);
 
-/// What a connection wants of its socket.
+/// The socket I/O that a connection needs next.
 #[derive(Clone, Copy, Debug)]
 pub struct Wants<'a> {
     /// Whether to read. Memory is bounded by not reading.
@@ -23,7 +23,7 @@ pub struct Wants<'a> {
     pub send: &'a [u8],
 }
 
-/// A ZooKeeper that shows one cluster.
+/// A read-only ZooKeeper server for one Kafka cluster.
 ///
 /// After any `handle_*`, ask [`wants`](Self::wants) for every connection, drain [`poll_notice`](Self::poll_notice), and call
 /// [`handle_time`](Self::handle_time) by [`deadline_ms`](Self::deadline_ms). `now_ms` counts from the server's start. No
@@ -37,7 +37,7 @@ pub struct Server {
     pub(crate) connections: BTreeMap<ConnectionId, Connection>,
     seed: u64,
     accepted: u64,
-    /// Frames of the connections that are gone.
+    /// Frame counts of closed connections.
     pub(crate) past_frames_received: u64,
     pub(crate) past_frames_sent: u64,
     notices: VecDeque<Notice>,
@@ -60,18 +60,18 @@ impl Server {
         &self.cluster
     }
 
-    /// `None` once the connection is over and its socket is to be closed.
+    /// Returns the I/O that the connection needs, or `None` once its socket must be closed.
     pub fn wants(&self, id: ConnectionId) -> Option<Wants<'_>> {
         let connection = self.connections.get(&id)?;
         Some(Wants { read: connection.is_reading(), send: connection.output.as_slices().0 })
     }
 
-    /// When the next connection runs out of time.
+    /// The earliest timeout of any connection.
     pub fn deadline_ms(&self) -> Option<u64> {
         self.connections.values().map(|connection| connection.deadline_ms).min()
     }
 
-    /// Shows this cluster from now on, and fires the watches on what differs.
+    /// Replaces the served cluster, and fires the watches of the znodes that changed.
     pub fn handle_cluster(&mut self, cluster: Cluster, unix_ms: i64) {
         let events = layout::update(&mut self.tree, &self.chroot, &self.cluster, &cluster, unix_ms);
         self.cluster = cluster;
@@ -99,7 +99,7 @@ impl Server {
         }
     }
 
-    /// A client has connected. `None` turns it away.
+    /// Handles a new connection. Returns `None` if it is rejected.
     pub fn handle_accept(&mut self, peer: SocketAddr, now_ms: u64) -> Option<ConnectionId> {
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let of_address = self.connections.values().filter(|other| other.peer.ip() == peer.ip()).count();
@@ -113,21 +113,21 @@ impl Server {
         Some(id)
     }
 
-    /// Bytes have come.
+    /// Handles bytes received from the client.
     pub fn handle_received(&mut self, id: ConnectionId, bytes: &[u8], now_ms: u64) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.input.extend(bytes);
         self.advance(id, now_ms);
     }
 
-    /// The first `count` bytes of [`Wants::send`] have left.
+    /// The first `count` bytes of [`Wants::send`] were written to the socket.
     pub fn handle_sent(&mut self, id: ConnectionId, count: usize, now_ms: u64) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.output.drain(..count);
         self.advance(id, now_ms);
     }
 
-    /// The client sends no more. It still gets its answers.
+    /// The client has closed its sending side. Pending responses are still sent.
     pub fn handle_end(&mut self, id: ConnectionId, now_ms: u64) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.end();
@@ -139,19 +139,19 @@ impl Server {
         self.remove(id);
     }
 
-    /// Closes the connections that have run out of time.
+    /// Closes the connections that have timed out.
     pub fn handle_time(&mut self, now_ms: u64) {
         while let Some((id, _)) = self.connections.iter().find(|(_, connection)| connection.deadline_ms <= now_ms) {
             self.disconnect(*id, Reason::Timeout);
         }
     }
 
-    /// The next sentence for the log.
+    /// Returns the next message to log.
     pub fn poll_notice(&mut self) -> Option<Notice> {
         self.notices.pop_front()
     }
 
-    /// Answers until the connection has to wait.
+    /// Handles requests until the connection has to wait.
     fn advance(&mut self, id: ConnectionId, now_ms: u64) {
         while let Some(connection) = self.connections.get_mut(&id) {
             let peer = connection.peer;
@@ -177,7 +177,7 @@ impl Server {
         self.shed();
     }
 
-    /// Closes the connections that hold most, until the rest fit.
+    /// Closes the connections that use the most memory, until the total is within the limit.
     fn shed(&mut self) {
         while self.connections.values().map(Connection::held_bytes).sum::<usize>() > HELD_BYTES_MAX
             && let Some((held, id)) = self.connections.iter().map(|(id, one)| (one.held_bytes(), *id)).max()

@@ -8,15 +8,15 @@ use std::collections::BTreeMap;
 /// A kind of watch; each is a bit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Watch {
-    /// Fires once, when the znode changes or goes.
+    /// Fires once, when the znode is changed or deleted.
     Data = 1,
-    /// Fires once, when the znode comes.
+    /// Fires once, when the znode is created.
     Absence = 2,
-    /// Fires once, when a child comes or goes, or the znode goes.
+    /// Fires once, when a child is created or deleted, or the znode is deleted.
     Children = 4,
     /// Fires for every event of the znode.
     Persistent = 8,
-    /// Fires whenever the znode or one below it comes, changes or goes.
+    /// Fires whenever the znode or a descendant is created, changed or deleted.
     Recursive = 16,
 }
 
@@ -26,7 +26,7 @@ impl Watch {
 
     /// What would have fired this watch since its client saw `seen_zxid`.
     pub(crate) fn missed(self, tree: &Tree, path: &str, seen_zxid: i64) -> Option<Event> {
-        // A client that has seen more than this node may have seen anything.
+        // If the client's zxid is ahead of this node's, its view is unknown, so treat everything as changed.
         let is_news = |zxid| zxid > seen_zxid || seen_zxid > tree.zxid();
         match (self, tree.znode(path)) {
             (Self::Data | Self::Children, None) => Some(Event::Deleted),
@@ -77,7 +77,7 @@ impl Watches {
         true
     }
 
-    /// Returns whether the client is to hear of the event, and ends the watches that fire once.
+    /// Returns whether to notify the client of the event, and removes the one-time watches that fired.
     pub(crate) fn fire(&mut self, path: &str, event: Event) -> bool {
         let once: &[Watch] = match event {
             Event::Created => &[Watch::Absence],

@@ -105,7 +105,7 @@ impl Acl {
         format!("ResourcePattern(resourceType={}, name={}, patternType={})", self.resource, self.name, self.pattern)
     }
 
-    /// The rest of it, as Kafka prints it.
+    /// Its access control entry, as Kafka prints it.
     pub fn entry_text(&self) -> String {
         let Acl { principal, host, operation, permission, .. } = self;
         format!("(principal={principal}, host={host}, operation={operation}, permissionType={permission})")
@@ -170,7 +170,7 @@ impl Acls {
         self.by_id.iter().map(|(id, acl)| (*id, &**acl))
     }
 
-    /// Whether this very rule is there.
+    /// Whether an identical ACL exists.
     pub fn contains(&self, acl: &Acl) -> bool {
         self.for_resource(acl.resource, &acl.name)
             .filter_map(|all| all.get(&acl.principal))
@@ -178,7 +178,7 @@ impl Acls {
             .any(|known| **known == *acl)
     }
 
-    /// Whether a rule has this id.
+    /// Whether an ACL has this id.
     pub fn has_id(&self, id: Uuid) -> bool {
         self.by_id.contains_key(&id)
     }
@@ -188,7 +188,7 @@ impl Acls {
         self.by_id.get(&id).map(|acl| &**acl)
     }
 
-    /// Adds one.
+    /// Adds an ACL, replacing any with the same id.
     pub fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);
         let acl = Arc::new(acl);
@@ -197,7 +197,7 @@ impl Acls {
         self.by_id.insert(id, acl);
     }
 
-    /// Removes one, if it is there.
+    /// Removes the ACL with this id, if any.
     pub fn remove(&mut self, id: Uuid) {
         let Some(acl) = self.by_id.remove(&id) else { return };
         let of_type = &mut self.by_resource[acl.resource as usize];

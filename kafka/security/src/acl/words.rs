@@ -1,4 +1,4 @@
-//! What rules are made of, by Kafka's numbers and names.
+//! The enums that make up an ACL, with Kafka's codes and names.
 
 use std::fmt;
 
@@ -14,15 +14,15 @@ macro_rules! words {
         }
 
         impl $kind {
-            /// All of them, by number.
+            /// All variants, indexed by code.
             pub const ALL: &[$kind] = &[$kind::Unknown, $kind::Any, $($kind::$word,)*];
 
-            /// By its number.
+            /// Looks up a variant by code. An unrecognized code gives `Unknown`.
             pub fn of(code: i8) -> $kind {
                 usize::try_from(code).ok().and_then(|at| $kind::ALL.get(at)).copied().unwrap_or($kind::Unknown)
             }
 
-            /// By its name, in any case, with or without what stands between its words.
+            /// Looks up a variant by name, ignoring case, underscores and hyphens.
             pub fn named(name: &str) -> Option<$kind> {
                 let bare = |name: &str| name.trim().replace(['_', '-'], "").to_ascii_uppercase();
                 $kind::ALL[1..].iter().copied().find(|it| bare(it.name()) == bare(name))
@@ -43,18 +43,18 @@ macro_rules! words {
 }
 
 words! {
-    /// What a rule is about.
+    /// An ACL's resource type.
     Resource: Topic "TOPIC", Group "GROUP", Cluster "CLUSTER", TransactionalId "TRANSACTIONAL_ID",
     DelegationToken "DELEGATION_TOKEN", User "USER",
 }
 
 words! {
-    /// How a rule's name is meant. A filter of `Match` finds the rules that would count for its name.
+    /// An ACL's pattern type. A `Match` filter selects all ACLs that apply to its resource name.
     Pattern: Match "MATCH", Literal "LITERAL", Prefixed "PREFIXED",
 }
 
 words! {
-    /// What is done.
+    /// The operation that an ACL allows or denies.
     Operation: All "ALL", Read "READ", Write "WRITE", Create "CREATE", Delete "DELETE", Alter "ALTER", Describe "DESCRIBE",
     ClusterAction "CLUSTER_ACTION", DescribeConfigs "DESCRIBE_CONFIGS", AlterConfigs "ALTER_CONFIGS",
     IdempotentWrite "IDEMPOTENT_WRITE", CreateTokens "CREATE_TOKENS", DescribeTokens "DESCRIBE_TOKENS",
@@ -62,12 +62,12 @@ words! {
 }
 
 words! {
-    /// What a rule says.
+    /// An ACL's permission type.
     Permission: Deny "DENY", Allow "ALLOW",
 }
 
 impl Resource {
-    /// What can be done with one.
+    /// The operations that apply to this resource type.
     pub fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {

@@ -1,5 +1,6 @@
-//! JAAS, in which Kafka's users are written: `CLASS required key="value" …;` as a setting, or in sections `NAME { … };` of a file.
-//! The words are those of Java's `StreamTokenizer`. A class is a name to be recognised, and never run. Errors quote no value.
+//! Parses JAAS configuration: `CLASS required key="value" …;` in a setting, or `NAME { … };` sections in a file.
+//! Tokenization follows Java's `StreamTokenizer`. Class names are only recognized, never loaded. Errors never quote a
+//! value.
 
 use super::Mechanism;
 use super::scram::Hash;
@@ -7,14 +8,14 @@ use crate::Secret;
 use crate::settings::{Keys, SettingError};
 use std::collections::BTreeMap;
 
-/// The key of a line.
+/// The setting that holds an inline JAAS configuration.
 pub const KEY: &str = "sasl.jaas.config";
 const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
 
-/// What a module is given.
+/// A login module's options.
 pub type Options = BTreeMap<String, String>;
 
-/// One class with its options.
+/// A login module: its class and options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Module {
     class: String,
@@ -27,7 +28,7 @@ enum Token {
     Sign(char),
 }
 
-/// The words of a text, each with the byte where it begins.
+/// The tokens of a text, each with its byte position.
 struct Words<'a> {
     text: &'a str,
     tokens: std::iter::Peekable<std::vec::IntoIter<(usize, Token)>>,
@@ -57,7 +58,8 @@ pub fn sections(text: &str) -> Result<BTreeMap<String, Vec<Module>>, String> {
     Ok(sections)
 }
 
-/// What the module of `mechanism` is given at a listener, if anything says: the listener's own line, or else the `file`.
+/// Returns the options of `mechanism`'s login module on a listener, if configured. The listener's own setting takes
+/// precedence over the JAAS `file`.
 pub(super) fn of_listener(
     keys: Keys<'_>,
     mechanism: Mechanism,
@@ -96,7 +98,7 @@ fn expand(value: &str, keys: Keys<'_>) -> Result<String, &'static str> {
     if expanded.is_empty() && !value.is_empty() { Err("its ${…} placeholder is empty") } else { Ok(expanded) }
 }
 
-/// The same by the line in `key`.
+/// Returns the options of `mechanism`'s login module from the setting `key`.
 pub(super) fn of_line(keys: Keys<'_>, key: &str, mechanism: Mechanism) -> Result<Option<Options>, SettingError> {
     let Some(text) = keys.get(key) else { return Ok(None) };
     let modules = line(text).map_err(|why| keys.error(key, why))?;
@@ -132,7 +134,7 @@ impl<'a> Words<'a> {
         while let Some((at, letter)) = letters.next() {
             let token = match letter {
                 _ if letter <= ' ' || letter == '\u{feff}' => continue,
-                // One slash begins a comment, too.
+                // A single slash also starts a comment.
                 '/' => {
                     let (end, skipped) = if text[at..].starts_with("/*") { ("*/", 2) } else { ("\n", 1) };
                     let behind =
@@ -201,7 +203,7 @@ impl<'a> Words<'a> {
     }
 }
 
-/// What stands behind a backslash.
+/// Decodes the escape sequence after a backslash.
 fn escaped(letters: &mut std::iter::Peekable<std::str::CharIndices<'_>>) -> Option<char> {
     let (_, letter) = letters.next()?;
     let Some(mut code) = letter.to_digit(8) else {

@@ -1,6 +1,6 @@
-//! Messages of magic 0 and 1, which clients before 0.11 write and read in place of record batches, and their conversion:
-//! [`up`] makes a produced set one batch, [`down`] makes stored batches a set. Neither format is ever stored; messages that an old
-//! broker left in its logs become batches by [`Upgrade`].
+//! Message formats 0 and 1, which clients before 0.11 use instead of record batches. [`up`] converts a produced message
+//! set into one batch, and [`down`] converts stored batches into a message set. Neither format is ever stored;
+//! [`Upgrade`] converts the messages that an old broker left in its logs.
 //!
 //! ```text
 //!  0        8        12       16   17     18 (magic 1)  18 / 26
@@ -17,7 +17,7 @@
 //! magic 1 such as count from the first (KIP-31). Wrappers do not nest, and lz4 in magic 0 has a header checksum of its
 //! own (KAFKA-3160).
 //!
-//! Which request or answer carries which magic is for the broker to say.
+//! The broker decides which magic each request or response uses.
 
 mod down;
 mod error;

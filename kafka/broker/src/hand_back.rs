@@ -1,13 +1,14 @@
-//! What we know as a checkpoint of Kafka's metadata log: how a data folder goes back to Kafka, which then finds what it would have
-//! written itself when it stopped.
+//! Hands a log directory back to Kafka. It encodes Ringlog's metadata as a snapshot of Kafka's metadata log, with the
+//! contents that Kafka itself would have left after a clean shutdown.
 //!
 //! ```text
 //! control batch    SnapshotHeader · KRaftVersion and Voters, where the voters are in the log
-//! batches          features · this broker, stopped · topics, partitions, settings · producer ids · what Kafka had and we do not use
+//! batches          features · fenced broker · topics, partitions, configs · producer ids · records that only Kafka uses
 //! control batch    SnapshotFooter
 //! ```
-//! Kafka begins with the checkpoint of the highest epoch and drops a log that ends in an older one (`truncateToLatestSnapshot`), so the
-//! file's name, which has offset and epoch, makes it count. Nothing that is there is changed.
+//! Kafka starts from the snapshot with the highest epoch, and discards a log that ends in an older one
+//! (`truncateToLatestSnapshot`). The offset and epoch in the file name thus make the snapshot take effect, and no
+//! existing file is modified.
 
 use crate::config::resource::ResourceType;
 use crate::config::{remote, topic};
@@ -33,34 +34,34 @@ const FEATURES: [(&str, i16); 6] = [
     ("streams.version", 1),
     ("transaction.version", 2),
 ];
-/// Replicas that may lead although they left the in-sync set (KIP-966). With it a partition whose only broker has stopped has nobody
-/// in sync, and that broker as eligible.
+/// The feature for eligible leader replicas (KIP-966). With it, a partition whose only broker has stopped has an empty
+/// ISR, and that broker as its eligible leader replica.
 const ELIGIBLE: &str = "eligible.leader.replicas.version";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
-/// Where a partition lies.
+/// The location and last leader epoch of a partition's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lies {
-    /// `directory.id` of its data folder.
+    /// The `directory.id` of its log directory.
     pub directory: Uuid,
     /// The newest leader epoch of its records; -1 where there are none.
     pub leader_epoch: i32,
 }
 
-/// Everything that the checkpoint is made of.
+/// The inputs of the checkpoint.
 #[derive(Clone, Debug)]
 pub struct HandBack<'a> {
-    /// What we know.
+    /// Ringlog's current metadata.
     pub image: &'a MetadataImage,
-    /// What Kafka's metadata said when the folder was taken over; nothing where there were none.
+    /// Kafka's metadata when Ringlog took the log directory over. Empty if there was none.
     pub before: &'a MetadataImage,
-    /// Who votes, and the epoch of the log in Kafka's place.
+    /// The voter set and epoch of the metadata log that Kafka will find.
     pub quorum: &'a QuorumState,
-    /// `directory.id`s of all data folders.
+    /// The `directory.id` of each log directory.
     pub directories: &'a [Uuid],
-    /// The partitions that have a folder.
+    /// The partitions that have a directory on disk.
     pub logs: &'a BTreeMap<(Uuid, i32), Lies>,
-    /// The offset that the checkpoint covers up to: the end of that log.
+    /// The checkpoint's end offset, which is the end offset of that metadata log.
     pub end: i64,
     /// Wall clock, in milliseconds.
     pub now_ms: i64,
@@ -73,9 +74,9 @@ pub struct Checkpoint {
     pub name: String,
     /// Its bytes.
     pub bytes: Vec<u8>,
-    /// Settings that Kafka does not know: they are not in it.
+    /// The configs that were omitted because Kafka does not know them.
     pub left_out: BTreeSet<String>,
-    /// What `.kafka_cleanshutdown` must say, so that Kafka believes that it stopped this broker itself.
+    /// The broker epoch to write to `.kafka_cleanshutdown`, so that Kafka sees a clean shutdown.
     pub broker_epoch: i64,
 }
 
@@ -92,7 +93,7 @@ impl HandBack<'_> {
         let mut records: Vec<MetadataRecord<'_>> =
             features.iter().map(|(name, level)| record::feature(name, *level)).collect();
         records.push(self.broker(level).into());
-        // Before our own: of two values the later one counts.
+        // These precede Ringlog's records, because the later of two values wins.
         records.extend(not_taken_over(self.before, self.image));
         for record in self.image.records() {
             match record {
@@ -127,8 +128,8 @@ impl HandBack<'_> {
         }
     }
 
-    /// The levels that Kafka had, or those of a new cluster, with those that were raised beyond the latter since. Kafka does not
-    /// start with a feature that it lacks, so ours is left out.
+    /// The feature levels that Kafka had, or else those of a new cluster, plus any upgrades beyond the latter.
+    /// `ringlog.version` is omitted, because Kafka does not start with an unknown feature.
     fn features(&self) -> Vec<(&str, i16)> {
         let known = self.before.features();
         let mut levels = if known.is_empty() {
@@ -148,12 +149,12 @@ impl HandBack<'_> {
         levels
     }
 
-    /// Below the epoch that the broker gets when it comes back, which is an offset of the log.
+    /// It is lower than the epoch of the broker's next registration, which is an offset in the log.
     fn broker_epoch(&self) -> i64 {
         self.end - 1
     }
 
-    /// This broker as its controller knew it when it had stopped.
+    /// This broker's registration as it is after a shutdown: fenced.
     fn broker(&self, level: i16) -> RegisterBrokerRecord<'_> {
         let incarnation_id = self.directories.first().copied().unwrap_or_default();
         let log_dirs = if broker_version(level) >= 3 { self.directories.to_vec() } else { Vec::new() };
@@ -185,17 +186,18 @@ impl HandBack<'_> {
         }
     }
 
-    /// Settings that Kafka must have and that we can do without.
+    /// Configs that Kafka requires and Ringlog does not.
     fn needed(&self, has_eligible: bool) -> Vec<Record> {
         let mut needed = Vec::new();
         for name in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC] {
             let policy = self.image.topic(name).map(|topic| topic.overrides.get("cleanup.policy"));
-            // Retention would take the offsets of all groups.
+            // Without compaction, retention would delete the committed offsets of all groups.
             if policy.is_some_and(|policy| policy.is_none_or(|policy| !policy.contains("compact"))) {
                 needed.push(record::config(ResourceType::Topic, name, "cleanup.policy", Some("compact")));
             }
         }
-        // The first leader of a new log writes it down, because the configuration of a broker does not count for it.
+        // With eligible leader replicas Kafka ignores the static value. Its first controller stores it as a
+        // cluster-wide default.
         if has_eligible && !self.image.layers().cluster.contains_key(MIN_IN_SYNC) {
             let value = self.image.settings().statics.get(MIN_IN_SYNC).cloned().unwrap_or_else(|| "1".to_owned());
             needed.push(record::config(ResourceType::Broker, "", MIN_IN_SYNC, Some(&value)));
@@ -204,7 +206,7 @@ impl HandBack<'_> {
     }
 }
 
-/// Whether a setting is one that only we know. Those of brokers are set in files, never in the metadata.
+/// Whether this is a Ringlog-only topic config. Ringlog-only broker configs are set in files, not in the metadata.
 fn is_ours(config: &ConfigRecord<'_>) -> bool {
     config.resource_type == ResourceType::Topic as i8 && topic::OWN.contains(&&*config.name)
 }
@@ -272,7 +274,7 @@ mod tests {
         HandBack { image, before, quorum: before.quorum(), directories: &[FOLDER], logs: &NO_LOGS, end: 12, now_ms: 77 }
     }
 
-    /// What a log of Kafka's comes to when the folder goes back after `before`.
+    /// Hands back a log directory that was taken over at `before`, and replays the checkpoint.
     fn handed_back(before: &Replay) -> (Checkpoint, Replay) {
         let logs = BTreeMap::from([((ID, 0), Lies { directory: FOLDER, leader_epoch: 4 })]);
         let image = image().with(&Vec::from_iter(before.image().clients().records()), 12).expect("they fit");
@@ -327,7 +329,7 @@ mod tests {
             TopicRecord { name: "t".into(), topic_id: ID }.into(),
             setting(Topic, "deleted here", "remote.storage.enable", "true"),
             setting(Topic, "t", "remote.storage.enable", "true"),
-            // Taken back here since.
+            // This override was deleted after the takeover.
             setting(Topic, "t", "segment.ms", "99999"),
             setting(Broker, "1", "listener.name.plaintext.max.connection.creation.rate", "777"),
             setting(Broker, "2", "log.retention.ms", "5"),

@@ -1,28 +1,28 @@
-//! The levels of our own loggers: which there are, and what was set for them at run time (KIP-412). They are the process's and
-//! last as long as it does; the controller's shard keeps them, and the `node` crate makes them count.
+//! Ringlog's loggers and their levels, which can be changed at run time (KIP-412). The levels apply to this process and
+//! are not persisted. The controller's shard stores them, and the `node` crate applies them.
 
 use std::collections::BTreeMap;
 
 /// The name of the logger that all others fall back to.
 pub const ROOT: &str = "root";
 
-/// The crates that report events, each of them a logger; so is every module of theirs.
+/// The crates that log. Each of them is a logger, and so is each of their modules.
 pub const CRATES: &[&str] = &["broker", "engine", "node", "protocol", "transport_quic", "transport_tcp"];
 
-/// How much a logger says, by Kafka's words.
+/// A log level, with Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Everything.
     Trace,
-    /// What a developer looks for.
+    /// Details for developers.
     Debug,
-    /// What is worth knowing later.
+    /// Normal events that are worth recording.
     Info,
-    /// What somebody should look at.
+    /// Problems that an operator should review.
     Warn,
-    /// What somebody must act upon.
+    /// Problems that an operator must act on.
     Error,
-    /// Less than that. No event of ours is fatal: a process that cannot go on says so as it ends.
+    /// Disables logging. Ringlog has no fatal events: a process that cannot continue prints the reason as it exits.
     Fatal,
 }
 
@@ -37,7 +37,7 @@ impl Level {
         ("WARN", Level::Warn),
     ];
 
-    /// The level of that name, in capitals.
+    /// Parses an upper-case level name.
     pub fn of(name: &str) -> Option<Level> {
         Self::NAMES.into_iter().find(|(known, _)| *known == name).map(|(_, level)| level)
     }
@@ -48,10 +48,10 @@ impl Level {
     }
 }
 
-/// What is wrong with a change of a level.
+/// Why a change of a log level is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoggerError {
-    /// Nobody reports under that name.
+    /// No logger has that name.
     #[error("Logger {0} does not exist!")]
     Unknown(String),
     /// No such level.
@@ -60,13 +60,13 @@ pub enum LoggerError {
     Level {
         /// The logger.
         logger: String,
-        /// What was asked for.
+        /// The requested level.
         level: String,
     },
-    /// Each that is set costs every event a look.
+    /// Too many loggers have their own level. Each one adds a check to every event.
     #[error("{SET_MAX} loggers have levels of their own already; delete one of these first")]
     TooMany,
-    /// The last resort has to stay.
+    /// The root logger's level cannot be removed, because all others fall back to it.
     #[error("Removing the log level of the root logger is not allowed")]
     Root,
 }
@@ -85,7 +85,7 @@ impl Default for Loggers {
 }
 
 impl Loggers {
-    /// Where the process starts: the root's level and those of others.
+    /// The initial levels: the root logger's, and the overrides of other loggers.
     pub fn new(root: Level, set: BTreeMap<String, Level>) -> Self {
         Self { root, set }
     }
@@ -95,24 +95,24 @@ impl Loggers {
         self.root
     }
 
-    /// What was set for other loggers, by name.
+    /// The level overrides of the other loggers, by name.
     pub fn set(&self) -> &BTreeMap<String, Level> {
         &self.set
     }
 
-    /// Every logger that is listed, with the level that counts for it.
+    /// Every listed logger, with its effective level.
     pub fn all(&self) -> impl Iterator<Item = (&str, Level)> {
         let more = self.set.keys().map(String::as_str).filter(|name| !CRATES.contains(name));
         std::iter::once(ROOT).chain(CRATES.iter().copied()).chain(more).map(|name| (name, self.level(name)))
     }
 
-    /// The level that counts for a logger: its own, or that of the module around it, or the root's.
+    /// A logger's effective level: its own, or else that of the nearest enclosing module, or else the root's.
     fn level(&self, name: &str) -> Level {
         let mut scopes = std::iter::successors(Some(name), |&scope| scope.rsplit_once("::").map(|(outer, _)| outer));
         scopes.find_map(|scope| self.set.get(scope)).copied().unwrap_or(self.root)
     }
 
-    /// With this level for that logger.
+    /// Returns a copy in which the logger `name` has this level.
     pub fn with(&self, name: &str, level: &str) -> Result<Self, LoggerError> {
         exists(name)?;
         let Some(level) = Level::of(level) else {
@@ -129,7 +129,7 @@ impl Loggers {
         Ok(next)
     }
 
-    /// With nothing set for that logger: it follows the one around it.
+    /// Returns a copy in which the logger `name` inherits its level.
     pub fn without(&self, name: &str) -> Result<Self, LoggerError> {
         exists(name)?;
         if name == ROOT {
@@ -141,7 +141,7 @@ impl Loggers {
     }
 }
 
-/// Whether a name is the root's, a crate's or that of a module in one, as far as its form can tell.
+/// Checks that a name is the root logger, a crate, or a well-formed module path in a crate.
 fn exists(name: &str) -> Result<(), LoggerError> {
     let mut parts = name.split("::");
     let of_ours = parts.next().is_some_and(|first| CRATES.contains(&first));
@@ -155,7 +155,7 @@ fn exists(name: &str) -> Result<(), LoggerError> {
 /// Longer than any path of modules.
 const NAME_BYTES_MAX: usize = 128;
 
-/// Loggers that can have levels of their own: more than there are modules.
+/// The most loggers that can have their own level. It exceeds the number of modules.
 pub const SET_MAX: usize = 200;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Ids out of a seed, so that a simulation repeats. Not for secrets: topic ids are names, not keys.
+//! Generates ids from a seed, so that simulations are reproducible. It is not suitable for secrets.
 
 /// A stream of 128-bit numbers (SplitMix64, two draws each; Steele, Lea and Flood 2014).
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
-//! What the broker's machines know of the static configuration: identity, listeners, and the keys they act on, typed.
+//! The broker's typed static configuration: its identity, its listeners, and the settings that it acts on.
 //!
-//! Keys that other crates act on (threads, sockets, log folders) are read by the `node` crate.
+//! Settings for other crates (threads, sockets, log directories) are read by the `node` crate.
 
 mod cluster;
 mod controller_listeners;
@@ -115,7 +115,7 @@ pub struct BrokerSettings {
 }
 
 impl BrokerSettings {
-    /// The settings that checked static values come to. A value of the wrong type counts as the default; the
+    /// Builds the settings from validated static values. A value of the wrong type falls back to the default; the
     /// `node` crate refuses such values with file and line before it gets here.
     pub fn new(node_id: i32, listeners: Vec<ListenerSettings>, statics: Values) -> Self {
         let at = Typed(&statics);
@@ -185,7 +185,8 @@ impl BrokerSettings {
         self.inter_broker_listener().is_some()
     }
 
-    /// Whether the directory at this place in `log_dirs` is for partitions. One for the metadata log alone is shown to no client or controller.
+    /// Whether the directory at this index of `log_dirs` holds partitions. A dedicated metadata log directory is not
+    /// reported to clients or controllers.
     pub fn is_for_partitions(&self, at: usize) -> bool {
         !self.cluster().is_metadata_apart || at != self.cluster().metadata_directory
     }
@@ -206,13 +207,13 @@ impl BrokerSettings {
         self.listeners.iter().zip(ports).find(|(listener, ports)| listener.took(local, ports))
     }
 
-    /// Host and port that a client which reached us at `local` should be told.
+    /// The host and port to advertise to a client that connected to `local`.
     pub fn endpoint(&self, local: SocketAddr) -> (String, u16) {
         self.endpoint_of_core(local, 0)
     }
 
-    /// Host and port that a client which reached us at `local` should be told of a core; where cores have none of their own,
-    /// of all of them.
+    /// The host and port of a core, as advertised to a client that connected to `local`. Without core endpoints, all
+    /// cores share the listener's.
     pub(crate) fn endpoint_of_core(&self, local: SocketAddr, core: u16) -> (String, u16) {
         let Some((listener, ports)) = self.find_listener(local) else {
             return (local.ip().to_canonical().to_string(), local.port());
@@ -234,7 +235,7 @@ impl Default for BrokerSettings {
     }
 }
 
-/// What was set, or else the default of the key's row.
+/// Typed access to static values, which falls back to each key's default.
 struct Typed<'a>(&'a Values);
 
 impl Typed<'_> {
@@ -242,7 +243,7 @@ impl Typed<'_> {
         self.explicit(key).unwrap_or_else(|| default(key))
     }
 
-    /// Only what was set.
+    /// The configured value, without the default.
     fn explicit<T: std::str::FromStr>(&self, key: &str) -> Option<T> {
         self.0.get(key)?.trim().parse().ok()
     }

@@ -1,17 +1,18 @@
-//! Metadata records as batches back to back, for files that are written whole: snapshots and a log's first segment.
+//! Encodes metadata records as consecutive batches, for files that are written in one piece: snapshots and a log's
+//! first segment.
 
 use super::record;
 use protocol::Writer;
 use protocol::batch::BatchBuilder;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
 
-/// Our records carry no time: the controller has no clock.
+/// Ringlog's metadata records have no timestamp, because the controller has no clock.
 pub const NO_TIMESTAMP: i64 = -1;
 
-/// A batch ends behind so many bytes: far below the 8 MiB that Kafka reads at once.
+/// A batch is closed once it exceeds this size, which is far below the 8 MiB that Kafka reads at once.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Batches of one epoch, with offsets that leave no gap.
+/// A buffer of batches with one epoch and contiguous offsets.
 pub(crate) struct Batches {
     pub(crate) bytes: Vec<u8>,
     next: i64,
@@ -38,7 +39,7 @@ impl Batches {
         self.add(builder);
     }
 
-    /// Adds as many batches as the records need, in the versions of this level of `metadata.version`.
+    /// Adds the records in as many batches as needed, using the record versions of `metadata.version` `level`.
     pub(crate) fn data<'a>(&mut self, records: impl IntoIterator<Item = MetadataRecord<'a>>, level: i16) {
         let mut rest = records.into_iter().peekable();
         while rest.peek().is_some() {

@@ -1,4 +1,4 @@
-//! The feature levels (KIP-584) that a node of a cluster has. Which are in force is in the image.
+//! The feature levels (KIP-584) that a node supports. The finalized levels are in the image.
 
 use super::record::{METADATA_VERSION, METADATA_VERSIONS};
 use crate::config::{Values, remote};
@@ -18,19 +18,20 @@ pub const STREAMS_VERSION: &str = "streams.version";
 pub const BOOTSTRAP_PREFIX: &str = "internal.bootstrap.feature.";
 /// Voters in the log (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
-/// Ours, and never in force: a node that registers with it sends quick heartbeats and understands our tagged fields in Fetch.
+/// Ringlog-only, never finalized. A node that registers with it sends frequent heartbeats and understands Ringlog's
+/// tagged fields in Fetch.
 pub const RINGLOG_REPLICATION: &str = "ringlog.replication";
-/// Ours, and never in force: a node that registers with it sends replica reports and serves repairs as a broker, and acts on
-/// reports as a controller.
+/// Ringlog-only, never finalized. A node that registers with it sends replica reports and serves repairs as a broker,
+/// and acts on reports as a controller.
 pub(crate) const RINGLOG_REPORTS: &str = "ringlog.replica.reports";
-/// Ours, and never in force: a broker that registers with it takes one-way acknowledgements from its followers.
+/// Ringlog-only, never finalized. A broker that registers with it accepts one-way acknowledgements from its followers.
 pub(crate) const RINGLOG_ONE_WAY_ACKS: &str = "ringlog.one.way.acks";
-/// Ours, and never in force: a node whose ApiVersions name it takes links over QUIC.
+/// Ringlog-only, never finalized. A node that lists it in ApiVersions accepts QUIC connections from other nodes.
 pub const RINGLOG_QUIC: &str = "ringlog.quic";
-/// Ours, and never in force: a broker that registers with it has a bucket for tiered storage.
+/// Ringlog-only, never finalized. A broker that registers with it has a bucket for tiered storage.
 pub(crate) const RINGLOG_BUCKET: &str = "ringlog.bucket";
-/// Ours. Level 1 ends the option of a rollback to release 19c43844, and allows the formats which that release misreads.
-/// Level 2 does the same for release 0.3, and level 3 for release 0.4.
+/// Ringlog's own feature. Level 1 rules out a rollback to release 19c43844, and allows the formats which that release
+/// misreads. Level 2 does the same for release 0.3, and level 3 for release 0.4.
 pub const RINGLOG_VERSION: &str = "ringlog.version";
 pub(crate) const RINGLOG_VERSIONS: (&str, i16, i16) = (RINGLOG_VERSION, 0, 3);
 /// The first [`RINGLOG_VERSION`] in which a journal may be outside its log directory.
@@ -102,18 +103,18 @@ pub(crate) fn bootstrap_level(statics: &Values, feature: &str) -> Option<i16> {
     (level(METADATA_VERSION)? >= *METADATA_VERSIONS.start()).then(|| level(feature).unwrap_or(0))
 }
 
-/// What a node registers with.
+/// The supported features in a node's registration.
 pub fn registered() -> impl Iterator<Item = (&'static str, i16, i16)> {
     let extensions = [RINGLOG_REPLICATION, RINGLOG_REPORTS, RINGLOG_ONE_WAY_ACKS].map(|name| (name, 0, 1));
     finalizable().filter(|(_, _, max)| *max > 0).chain(extensions)
 }
 
-/// What a broker with these static settings registers with.
+/// The supported features in the registration of a broker with these static settings.
 pub(crate) fn registered_by_broker(statics: &Values) -> impl Iterator<Item = (&'static str, i16, i16)> + use<> {
     registered().chain(remote::has_bucket(statics).then_some((RINGLOG_BUCKET, 0, 1)))
 }
 
-/// Those of a broker without a bucket, as its registration record has them.
+/// The features of a broker without a bucket, in the form of its registration record.
 #[cfg(test)]
 pub(crate) fn of_broker() -> impl Iterator<Item = BrokerFeature<'static>> {
     of_broker_with(&Values::new())
@@ -128,7 +129,7 @@ pub(crate) fn of_broker_with(statics: &Values) -> impl Iterator<Item = BrokerFea
     })
 }
 
-/// Whether `ranges` have a level. A feature that they do not name is there at level 0.
+/// Whether `ranges` support a feature level. A feature that they do not list is supported at level 0 only.
 pub fn has<'a>(ranges: impl IntoIterator<Item = (&'a str, i16, i16)>, feature: &str, level: i16) -> bool {
     ranges
         .into_iter()
@@ -136,7 +137,7 @@ pub fn has<'a>(ranges: impl IntoIterator<Item = (&'a str, i16, i16)>, feature: &
         .map_or(level == 0, |(_, min, max)| (min..=max).contains(&level))
 }
 
-/// Whether this version has all of these levels; if not, what the operator can do.
+/// Checks that this version supports all of these levels. The error tells the operator what to do.
 pub fn check<'a>(levels: impl Iterator<Item = (&'a str, i16)>) -> Result<(), String> {
     let lacking: Vec<(&str, i16)> = levels.filter(|(name, level)| !has(finalizable(), name, *level)).collect();
     if lacking.is_empty() {

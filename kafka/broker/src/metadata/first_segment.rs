@@ -1,7 +1,8 @@
-//! The segment with which our part of a metadata log begins: at offset 0, or at the end of what a Kafka wrote, one epoch higher.
+//! The first segment that Ringlog writes to a metadata log. It starts at offset 0, or at the end of a log that Kafka
+//! wrote, in the next epoch.
 //!
-//! It holds the records that lead from what the log said to what is served from now on. So the log stays one history, which
-//! Kafka's tools read from end to end, and every snapshot follows from it.
+//! Its records turn the log's previous state into the metadata that is served from now on. The log thus remains one
+//! continuous history, which Kafka's tools can read in full, and from which every snapshot can be derived.
 
 use super::MetadataImage;
 use super::batches::{Batches, NO_TIMESTAMP};
@@ -15,8 +16,8 @@ use protocol::messages::{AbortTransactionRecord, LeaderChangeMessage, PartitionR
 use protocol::metadata_record::QuorumRecord;
 use std::collections::BTreeSet;
 
-/// Whether `node` may write on in a log that Kafka began. Not where any other node has a part in it: with a higher epoch this
-/// replica would win their next election, and what is decided here alone would count for all of them.
+/// Whether `node` may append to a log that Kafka created. It may not if the cluster has any other node: with its higher
+/// epoch this replica would win the next election, and impose its local changes on all nodes.
 pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
     let image = kafka.image();
     let (quorum, members) = (image.quorum(), image.members());
@@ -28,7 +29,8 @@ pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
     is_only_node && is_known && kafka.supports_all_records() && quorum.epoch < i32::MAX
 }
 
-/// The batches behind `log` after which it has the topics, settings, producer ids and note of `target`.
+/// Encodes the batches to append to `log` so that it has the topics, configs, producer ids and
+/// [note](MetadataImage::note) of `target`.
 pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
     let before = log.image();
     let leader_id = target.settings().node_id;
@@ -45,7 +47,7 @@ pub fn encode(log: &Replay, target: &MetadataImage) -> Vec<u8> {
         level = levels[0].1;
         out.data(levels.into_iter().map(|(name, level)| record::feature(name, level)), level);
     }
-    // The note comes last: it alone says which topics' folders may be removed.
+    // The note comes last, because it alone determines which topics' partition directories may be removed.
     out.data(changes(before, target).into_iter().chain(target.note()), level);
     out.bytes
 }
@@ -56,13 +58,13 @@ fn initial_levels(target: &MetadataImage) -> Vec<(&'static str, i16)> {
     if target.end_offset() == 0 {
         levels.extend(record::GROUP_TYPE_FEATURES);
 
-        // A new broker takes those that `format` chose, but such a log never has a `metadata.version` below the default.
+        // A new broker uses the levels that `format` chose, unless their `metadata.version` is below the default.
         let chosen = |name: &str| features::bootstrap_level(&target.settings().statics, name);
         if chosen(METADATA_VERSION).is_some_and(|level| level >= record::DEFAULT_METADATA_VERSION) {
             for (name, level) in &mut levels {
                 *level = chosen(name).unwrap_or(0).min(features::highest(name));
             }
-            // Only a record disables the consumer protocol.
+            // Keep `group.version` 0: only an explicit record disables the consumer rebalance protocol.
             levels.retain(|(name, level)| *level > 0 || *name == GROUP_VERSION);
         }
     }
@@ -71,7 +73,7 @@ fn initial_levels(target: &MetadataImage) -> Vec<(&'static str, i16)> {
 }
 
 fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Record> {
-    // No record renames a topic or takes a partition away.
+    // No record can rename a topic or remove a partition, so such a topic is deleted and re-created.
     let staying = |name: &str| {
         let (old, new) = (before.topic(name)?, after.topic(name)?);
         (old.id == new.id && old.partitions.len() <= new.partitions.len()).then_some(old)

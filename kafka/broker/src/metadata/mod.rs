@@ -1,9 +1,10 @@
-//! The metadata of the cluster: Kafka's records, and the image that they come to. `kafka/broker/METADATA.md` has the layout.
+//! The cluster metadata: Kafka's metadata records, and the image that is built from them. `kafka/broker/METADATA.md`
+//! describes the layout.
 //!
-//! [`record`] makes one change as the log has it, [`image`] is all of them as one value, [`snapshot`] the image as bytes, and
-//! [`replay`] goes from snapshot and log to the image, whether Kafka wrote them or we. [`first_segment`] begins our part of a log;
-//! [`released`] reads the log of the first release. Who writes records is the [controller](crate::controller)'s business, who
-//! follows images `serve`'s.
+//! [`record`] builds log records, [`image`] is the state after applying them, [`snapshot`] serializes an image, and
+//! [`replay`] builds an image from a snapshot and a log, whether Kafka or Ringlog wrote them. [`first_segment`] encodes
+//! the first records that Ringlog appends to a log, and [`released`] reads the first release's log format. The
+//! [controller](crate::controller) writes the records, and `serve` applies new images to the shards.
 
 pub(crate) mod backup;
 pub(crate) mod backup_settings;

@@ -6,24 +6,24 @@ use protocol::messages::{KRaftVersionRecord, SnapshotHeaderRecord, VotersRecord}
 use protocol::metadata_record::QuorumRecord;
 use protocol::{Reader, Uuid, Writer};
 
-/// The kind of a control record with voters.
+/// The control record type of a `VotersRecord`.
 const VOTERS: i16 = 6;
 
-/// The state of the voters.
+/// The quorum's epoch and voter set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumState {
-    /// The newest epoch that anything was written in.
+    /// The highest leader epoch in the log.
     pub epoch: i32,
-    /// `kraft.version`: from 1 on the voters are in the log.
+    /// `kraft.version`. From level 1 on, the voter set is stored in the log.
     version: i16,
-    /// The newest record of them, as it came.
+    /// The latest `VotersRecord`, still encoded.
     voters: Vec<u8>,
-    /// Who could vote when the last leader was elected, wherever the voters are written down.
+    /// The voters at the last leader election, whether the voter set is static or stored in the log.
     last_election_voters: Vec<i32>,
 }
 
 impl QuorumState {
-    /// One voter, in the log; `listener`, `host` and `port` are where brokers reach it.
+    /// A quorum with a single voter, stored in the log. `listener`, `host` and `port` are its endpoint for brokers.
     pub fn alone(node: i32, directory: Uuid, listener: &str, host: &str, port: u16) -> Self {
         let voter = Voter {
             voter_id: node,
@@ -38,14 +38,14 @@ impl QuorumState {
         Self { epoch: 0, version: 1, voters: w.into_bytes().unwrap_or_default(), last_election_voters: vec![node] }
     }
 
-    /// Ids and directories of the voters, where the log names them.
+    /// The node id and directory id of each voter. Empty unless the log has a voter set.
     pub fn voters(&self) -> Vec<(i32, Uuid)> {
         let record = VotersRecord::decode(&mut Reader::new(&self.voters), 0).ok();
         let voters = record.into_iter().flat_map(|record| record.voters);
         voters.map(|voter| (voter.voter_id, voter.voter_directory_id)).collect()
     }
 
-    /// Host and port of each listener of the voters, where the log names them.
+    /// The host and port of every voter's listeners. Empty unless the log has a voter set.
     pub fn voter_endpoints(&self) -> Vec<(String, u16)> {
         let record = VotersRecord::decode(&mut Reader::new(&self.voters), 0).ok();
         let endpoints = record.into_iter().flat_map(|record| record.voters).flat_map(|voter| voter.endpoints);
@@ -62,7 +62,7 @@ impl QuorumState {
         &self.last_election_voters
     }
 
-    /// Takes note of a control record.
+    /// Applies a control record. `value` is its encoded form.
     pub(super) fn apply_control_record(&mut self, record: &QuorumRecord<'_>, value: &[u8]) {
         match record {
             QuorumRecord::KRaftVersion(record) => self.version = record.k_raft_version,
@@ -74,7 +74,7 @@ impl QuorumState {
         }
     }
 
-    /// The records that a checkpoint begins with.
+    /// The control records at the start of a snapshot.
     pub(crate) fn header(&self, now_ms: i64) -> Vec<QuorumRecord<'_>> {
         let header = SnapshotHeaderRecord { version_: 0, last_contained_log_timestamp: now_ms };
         let mut records = vec![QuorumRecord::SnapshotHeader(header)];

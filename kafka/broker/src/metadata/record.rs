@@ -1,4 +1,5 @@
-//! The records that are made here most, and the version in which a log takes each. Their fields are `protocol`'s.
+//! Constructors for common metadata records, and the version in which each record is encoded. The `protocol` crate
+//! defines their fields.
 
 use crate::config::Values;
 use crate::config::resource::ResourceType;
@@ -12,9 +13,9 @@ use std::ops::RangeInclusive;
 /// One change of the cluster's metadata.
 pub type Record = MetadataRecord<'static>;
 
-/// The feature whose level says which versions of records a log may have.
+/// The feature whose level determines the record versions that a log may contain.
 pub const METADATA_VERSION: &str = "metadata.version";
-/// Its levels that are read and written: Kafka 3.3 to 4.4.
+/// The supported levels of `metadata.version`: Kafka 3.3 to 4.4.
 pub const METADATA_VERSIONS: RangeInclusive<i16> = 7..=33;
 /// The level of a new cluster: Kafka 4.3's, so that 4.3 can still join it and take its data. Later levels cannot be lowered again.
 pub const DEFAULT_METADATA_VERSION: i16 = 30;
@@ -25,12 +26,12 @@ pub const FEATURES: [(&str, i16); 3] =
 pub const GROUP_TYPE_FEATURES: [(&str, i16); 2] =
     [(super::features::SHARE_VERSION, 1), (super::features::STREAMS_VERSION, 1)];
 
-/// Makes a topic without partitions.
+/// Creates a topic without partitions.
 pub fn topic(name: &str, topic_id: Uuid) -> Record {
     TopicRecord { name: name.to_owned().into(), topic_id }.into()
 }
 
-/// Makes the next partition of a topic: all replicas are in sync, and the first leads.
+/// Creates the next partition of a topic. All replicas are in the ISR, and the first is the leader.
 pub fn partition(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>, leader_epoch: i32) -> Record {
     Record::Partition(PartitionRecord {
         topic_id,
@@ -59,14 +60,14 @@ pub fn config(kind: ResourceType, name: &str, key: &str, value: Option<&str>) ->
     })
 }
 
-/// The keys and values that make `after` of `before`.
+/// The config changes that turn `before` into `after`. A value of `None` deletes the key.
 pub fn config_changes<'a>(before: &'a Values, after: &'a Values) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
     let set = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
     let gone = before.keys().filter(|key| !after.contains_key(*key));
     set.map(|(key, value)| (key.as_str(), Some(value.as_str()))).chain(gone.map(|key| (key.as_str(), None)))
 }
 
-/// Producer ids below this one are handed out or will never be.
+/// Marks all producer ids below `next_producer_id` as allocated.
 pub fn producer_ids(next_producer_id: i64) -> Record {
     ProducerIdsRecord { broker_id: -1, broker_epoch: -1, next_producer_id }.into()
 }
@@ -76,8 +77,8 @@ pub fn feature(name: &str, feature_level: i16) -> Record {
     FeatureLevelRecord { name: name.to_owned().into(), feature_level }.into()
 }
 
-/// The record's value for a log at this level of [`METADATA_VERSION`]. A field that the level's version lacks raises the version:
-/// nothing is dropped.
+/// Encodes a record for a log at this level of [`METADATA_VERSION`]. If the record uses a field that the level's record
+/// version lacks, a higher version is used, so that no field is dropped.
 pub fn encode(record: &MetadataRecord<'_>, level: i16) -> Vec<u8> {
     let lowest = match record {
         MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => partition_version(level),

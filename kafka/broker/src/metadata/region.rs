@@ -1,17 +1,18 @@
-//! What a cluster is to another region. It stands in the settings of all brokers; `kafka/broker/design/regions.md` has the reasons.
+//! A cluster's role in cross-region replication, which is stored in cluster-wide broker configs.
+//! `kafka/broker/design/regions.md` explains the design.
 //!
-//! A follower is one generation above the region that it follows. The generation is the high part of its leader epochs and producer
-//! ids, so that what two regions write at the same time is never taken for the same.
+//! A follower's generation is one above that of the region it follows. The generation forms the high bits of leader
+//! epochs and producer ids, so those that two regions assign concurrently never collide.
 
 use super::MetadataImage;
 pub use crate::config::region::{CUT, GENERATION, PEER, PEER_BROKERS, PEER_ID, PREFIX, ROLE, RegionRole, TROUBLE};
 use raft::Address;
 
-/// Leader epochs of a generation, as a power of two.
+/// The number of bits of a leader epoch below its generation.
 const EPOCH_BITS: u32 = 20;
-/// Producer ids of one.
+/// The number of bits of a producer id below its generation.
 const PRODUCER_ID_BITS: u32 = 40;
-/// The last whose epochs fit an `i32`.
+/// The highest generation whose leader epochs fit in an `i32`.
 pub const GENERATION_MAX: i32 = i32::MAX >> EPOCH_BITS;
 
 /// The generation that a leader epoch belongs to.
@@ -29,7 +30,7 @@ pub fn first_producer_id(generation: i32) -> i64 {
     i64::from(generation) << PRODUCER_ID_BITS
 }
 
-/// A generation by its value.
+/// Parses a generation from its config value.
 pub fn parse_generation(value: Option<&str>) -> i32 {
     value.and_then(|value| value.trim().parse().ok()).unwrap_or(0).clamp(0, GENERATION_MAX)
 }
@@ -45,7 +46,7 @@ pub fn parse_peers(value: &str) -> Option<Vec<Address>> {
 }
 
 impl MetadataImage {
-    /// What is set of a region's keys.
+    /// The value of a region config, if it is set.
     pub fn region_value(&self, key: &str) -> Option<&str> {
         self.layers().cluster.get(key).map(String::as_str)
     }
@@ -60,7 +61,7 @@ impl MetadataImage {
         })
     }
 
-    /// The part that this cluster plays.
+    /// This cluster's role in cross-region replication.
     pub fn region_role(&self) -> RegionRole {
         RegionRole::of(self.region_value(ROLE))
     }

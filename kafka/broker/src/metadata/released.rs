@@ -27,7 +27,7 @@ use protocol::{DecodeError, Reader, Uuid};
 
 /// First byte of every record.
 const FORMAT: u8 = 1;
-/// A record of format 2, which every program that writes format 1 refuses as one of a newer version.
+/// A record of format 2. Every release that writes format 1 rejects it as written by a newer version.
 const FENCE: [u8; 3] = [2, 0, 0];
 
 const CLUSTER_ID: u8 = 1;
@@ -37,7 +37,7 @@ const REMOVE_TOPIC: u8 = 4;
 const CONFIG: u8 = 5;
 const PRODUCER_IDS: u8 = 6;
 
-/// The batch that ends such a log at `offset`, so that an older program does not go on with what it says.
+/// The batch that terminates a format 1 log at `offset`, so that an older release refuses to start from the stale log.
 pub fn fence(offset: i64) -> Vec<u8> {
     let mut builder = BatchBuilder::new().position(offset, 0);
     builder.append(NO_TIMESTAMP, None, Some(&FENCE), &[]);
@@ -55,8 +55,8 @@ pub fn restore(mut image: MetadataImage, end: i64, snapshot: &[u8]) -> Result<Me
     Ok(image)
 }
 
-/// Applies the batches of a segment, up to the first that is not whole or is the fence. Whether that is the log's end the caller
-/// has to know.
+/// Applies the batches of a segment, stopping at the first incomplete batch or at the fence. The caller must check
+/// whether that is the end of the log.
 pub fn replay(image: &mut MetadataImage, segment: &[u8]) -> Result<(), ReplayError> {
     let counts = |batch: &BatchView<'_>| batch.check_crc().is_ok() && batch.bytes() != fence(batch.base_offset());
     for batch in iter_batches(segment).map_while(Result::ok) {
@@ -86,7 +86,7 @@ fn apply(image: &mut MetadataImage, offset: i64, value: &[u8]) -> Result<(), Rep
     image.apply(&record).map_err(|error| ReplayError::Apply { offset, error })
 }
 
-/// The record that says the same; `None` for one that no release wrote.
+/// Decodes a format 1 record into its Kafka equivalent; `None` for a record that no release wrote.
 fn decode(image: &MetadataImage, value: &[u8]) -> Result<Option<Record>, DecodeError> {
     let mut r = Reader::new(value);
     let &[FORMAT, record_type, 0] = r.take(3)? else { return Ok(None) };

@@ -1,7 +1,7 @@
-//! From a snapshot and the metadata log behind it to the image that they come to.
+//! Builds a metadata image by replaying a snapshot and the metadata log after it.
 //!
-//! Records between a BeginTransaction and its EndTransaction count together or not at all. A log is read as its only voter
-//! reads it: all that is whole counts.
+//! The records between a BeginTransaction and its EndTransaction are applied atomically. The log is read as a sole
+//! voter would read it: every complete batch is treated as committed.
 
 use super::image::{ApplyError, MetadataImage};
 use super::snapshot;
@@ -11,15 +11,15 @@ use protocol::metadata_record::{MetadataRecord, QuorumRecord};
 use protocol::{DecodeError, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Why a metadata log or a snapshot cannot be understood. A broker must not start on what is left of its own.
+/// Why a metadata log or snapshot cannot be replayed. A broker must not start from a partial replay of its own log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
     /// The batch at this offset is damaged.
     #[error("the metadata log's batch at offset {offset} is damaged: {error}")]
     Batch {
-        /// Where it should begin.
+        /// The expected base offset of the batch.
         offset: i64,
-        /// What is wrong.
+        /// The cause.
         error: BatchError,
     },
     /// Batches must follow each other without a gap.
@@ -35,7 +35,7 @@ pub enum ReplayError {
     Record {
         /// Its offset.
         offset: i64,
-        /// Why.
+        /// The decoder's error.
         error: DecodeError,
     },
     /// A record contradicts those before it.
@@ -43,16 +43,16 @@ pub enum ReplayError {
     Apply {
         /// Its offset.
         offset: i64,
-        /// Why.
+        /// The conflict.
         error: ApplyError,
     },
-    /// Passing over such a record would lose what it says.
+    /// A record is from a newer version. Skipping it would lose metadata.
     #[error("the metadata record at offset {offset} is not known: the metadata was written by a newer version")]
     Unknown {
         /// Its offset.
         offset: i64,
     },
-    /// All batches of a snapshot have one epoch.
+    /// A snapshot's batch has a different epoch than its first batch.
     #[error("the snapshot's batch at offset {offset} has another epoch than the first")]
     Epoch {
         /// Its offset.
@@ -65,21 +65,21 @@ pub enum ReplayError {
 
 /// Reads a metadata log.
 ///
-/// Calling order: [`Replay::restore`] if there is a snapshot, [`Replay::batch`] or [`Replay::batches`] with the log, then
-/// [`Replay::finish`]. After an error in the log it is of no use.
+/// Calling order: [`Replay::restore`] if there is a snapshot, [`Replay::batch`] or [`Replay::batches`] with the log,
+/// then [`Replay::finish`]. Discard the replay after an error in the log.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
     image: MetadataImage,
-    /// The image before the transaction that is open.
+    /// The image as of the start of the open metadata transaction, if there is one.
     before: Option<Box<MetadataImage>>,
-    /// Partitions that came before those with lower numbers: Kafka writes them in the order of a hash table.
+    /// Partition records that arrived before those with lower indexes. Kafka writes them in hash table order.
     early: BTreeMap<(Uuid, i32), (i64, PartitionRecord)>,
     /// Offset of the first record that this version cannot read.
     unknown: Option<i64>,
 }
 
 impl Replay {
-    /// Goes on from `image`.
+    /// Starts a replay on top of `image`, at its end offset.
     pub fn new(image: MetadataImage) -> Self {
         Self { image, before: None, early: BTreeMap::new(), unknown: None }
     }
@@ -112,17 +112,18 @@ impl Replay {
         self.unknown.map_or(Ok(()), |offset| Err(ReplayError::Unknown { offset }))
     }
 
-    /// The ids of these deleted topics need not be remembered.
+    /// Stops tracking these deleted topics, whose partition directories have been removed.
     pub fn forget_deleted(&mut self, gone: &BTreeSet<Uuid>) {
         self.both().for_each(|image| image.forget_deleted(gone));
     }
 
-    /// Whether a transaction was begun and not ended.
+    /// Whether a metadata transaction is open.
     pub fn is_in_transaction(&self) -> bool {
         self.before.is_some()
     }
 
-    /// Takes up a whole snapshot before anything else; it covers the offsets below `end`. Bytes that are none change nothing.
+    /// Loads a complete snapshot, which covers the offsets below `end`. Call it before replaying any batch. If `bytes`
+    /// is not a valid snapshot, the replay is left unchanged.
     pub fn restore(&mut self, end: i64, bytes: &[u8]) -> Result<(), ReplayError> {
         snapshot::check(bytes)?;
         let mut read = self.clone();
@@ -132,7 +133,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Applies one batch of the log. Batches that the image contains already are passed over.
+    /// Applies one batch of the log. A batch that the image already contains is skipped.
     pub fn batch(&mut self, batch: &BatchView<'_>) -> Result<(), ReplayError> {
         let expected = self.next_offset();
         if batch.next_offset() <= expected {
@@ -147,8 +148,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Applies the whole batches at the front of `bytes`, a stretch of a segment; the answer is how many bytes they are. A batch
-    /// that the bytes cut off is left for the next call.
+    /// Applies the complete batches at the start of `bytes`, which is part of a segment, and returns the number of
+    /// bytes consumed. A trailing partial batch is left for the next call.
     pub fn batches(&mut self, bytes: &[u8]) -> Result<usize, ReplayError> {
         let mut batches = iter_batches(bytes);
         loop {
@@ -162,7 +163,7 @@ impl Replay {
         }
     }
 
-    /// What the log comes to, if all of it is understood.
+    /// Returns the final image, without the records of an open transaction. Fails if any record was unknown.
     pub fn finish(mut self) -> Result<MetadataImage, ReplayError> {
         self.check_no_unknown_records()?;
         for (offset, record) in std::mem::take(&mut self.early).into_values() {
@@ -171,7 +172,8 @@ impl Replay {
         Ok(self.before.map_or(self.image, |before| *before))
     }
 
-    /// Offsets and the quorum go on whatever becomes of a transaction.
+    /// The current image and the one from before the open transaction. The end offset and the quorum state advance in
+    /// both, because an abort does not roll them back.
     fn both(&mut self) -> impl Iterator<Item = &mut MetadataImage> {
         std::iter::once(&mut self.image).chain(self.before.as_deref_mut())
     }

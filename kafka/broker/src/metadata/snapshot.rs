@@ -1,5 +1,5 @@
-//! The whole metadata in one piece, as Kafka's `.checkpoint` files have it, so that a start need not replay the log from its
-//! beginning. [`Replay::restore`](super::replay::Replay::restore) reads one.
+//! Metadata snapshots in the format of Kafka's `.checkpoint` files, so that startup need not replay the whole log.
+//! [`Replay::restore`](super::replay::Replay::restore) loads one.
 
 use super::MetadataImage;
 use super::batches::{Batches, NO_TIMESTAMP};
@@ -9,9 +9,9 @@ use protocol::internal::tags;
 use protocol::messages::SnapshotFooterRecord;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
 
-/// The kind of a snapshot's first control record.
+/// The control record type of a `SnapshotHeaderRecord`.
 const HEADER: i16 = 3;
-/// Its value up to the origin, which is a tagged field that Kafka and earlier releases skip.
+/// The encoded header up to the origin, which is a tagged field that Kafka and earlier releases skip.
 ///
 /// ```text
 /// version 0 i16 | no timestamp i64 | one field | tag varint | size 8
@@ -21,12 +21,12 @@ const HEADER_WITH_ORIGIN: [u8; 14] = {
     [0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1, low, high, 8]
 };
 
-/// Which part of the log a snapshot covers. Of two the greater is the newer.
+/// Identifies a snapshot by the log prefix that it covers. A greater id is a newer snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
-    /// Exclusive.
+    /// The first offset that the snapshot does not cover.
     pub end_offset: i64,
-    /// The quorum's epoch there.
+    /// The quorum's leader epoch at the end of the snapshot.
     pub epoch: i32,
 }
 
@@ -36,7 +36,7 @@ impl SnapshotId {
         format!("{:020}-{:010}.checkpoint", self.end_offset, self.epoch)
     }
 
-    /// The id in a file's name.
+    /// Parses a snapshot's file name.
     pub fn of_file(name: &str) -> Option<Self> {
         let (end, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
         let id = Self { end_offset: end.parse().ok()?, epoch: epoch.parse().ok()? };
@@ -44,12 +44,12 @@ impl SnapshotId {
     }
 }
 
-/// For whom a snapshot was written.
+/// The implementation that a snapshot was written for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
-    /// It ends with our note, and says all that our log does.
+    /// It ends with Ringlog's [note](MetadataImage::note), so it has all the state of a Ringlog metadata log.
     Ringlog,
-    /// Kafka wrote it, or a hand-back.
+    /// It was written by Kafka, or by a hand-back to Kafka.
     Kafka,
 }
 
@@ -58,7 +58,8 @@ pub fn encode(image: &MetadataImage) -> Vec<u8> {
     encode_with_origin(image, None)
 }
 
-/// The same, with a number that is equal in all replicas of one metadata log, and tells it from other logs.
+/// Like [`encode`], with an origin: a number that all replicas of one metadata log share, and that distinguishes it
+/// from other logs.
 pub(crate) fn encode_with_origin(image: &MetadataImage, origin: Option<u64>) -> Vec<u8> {
     let mut out = Batches::new(0, image.quorum().epoch, NO_TIMESTAMP);
     let tagged = origin.map(|origin| [&HEADER_WITH_ORIGIN[..], &origin.to_be_bytes()].concat());
@@ -73,7 +74,7 @@ pub(crate) fn encode_with_origin(image: &MetadataImage, origin: Option<u64>) -> 
     out.bytes
 }
 
-/// What `encode_with_origin` was given.
+/// The origin that was passed to `encode_with_origin`, if any.
 pub(crate) fn origin(bytes: &[u8]) -> Option<u64> {
     let (batch, _) = BatchView::parse(bytes).ok()?;
     let records = batch.records(&Limits::default()).ok()?;
@@ -81,7 +82,7 @@ pub(crate) fn origin(bytes: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(value.strip_prefix(&HEADER_WITH_ORIGIN[..])?.try_into().ok()?))
 }
 
-/// Proves every byte of a snapshot without making its image.
+/// Verifies a snapshot's checksums, offsets, epochs and footer, without building its image.
 pub fn check(bytes: &[u8]) -> Result<Reader, ReplayError> {
     let mut batches: Vec<BatchView<'_>> = Vec::new();
     for batch in iter_batches(bytes) {
@@ -89,7 +90,7 @@ pub fn check(bytes: &[u8]) -> Result<Reader, ReplayError> {
         let damaged = |error| ReplayError::Batch { offset: expected, error };
         let batch = batch.map_err(damaged)?;
         batch.check_crc().map_err(damaged)?;
-        // No checksum covers these two.
+        // The CRC covers neither the base offset nor the leader epoch.
         if batch.base_offset() != expected {
             return Err(ReplayError::Gap { expected, got: batch.base_offset() });
         }

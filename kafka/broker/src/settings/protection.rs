@@ -1,4 +1,4 @@
-//! What the broker knows of logins, access rules and quotas. Whatever needs a file is put in by the `node` crate.
+//! The settings for authentication, ACLs and quotas. The `node` crate fills in those that are read from files.
 
 use super::Typed;
 use crate::config::Values;
@@ -19,41 +19,43 @@ pub struct TokenSettings {
     pub(crate) lifetime_ms_max: i64,
 }
 
-/// See the module.
+/// A node's authentication, authorization and quota settings.
 #[derive(Clone, Debug)]
 pub struct SecuritySettings {
-    /// By name, the controllers' among them. Where there is none, all are plaintext.
+    /// The security settings of each listener by name, including controller listeners. One without an entry is
+    /// plaintext.
     pub listeners: BTreeMap<String, Arc<ListenerSecurity>>,
-    /// Without one everybody may do everything.
+    /// Without an authorizer, every operation is allowed.
     pub authorizer: Option<Authorizer>,
-    /// Where there is a key for them.
+    /// The delegation token settings, if `delegation.token.secret.key` is set.
     pub tokens: Option<TokenSettings>,
-    /// How this node logs in at other brokers.
+    /// The credentials with which this node authenticates to other brokers.
     pub broker_login: Option<Arc<Credentials>>,
-    /// How it does at controllers.
+    /// The credentials with which this node authenticates to controllers.
     pub controller_login: Option<Arc<Credentials>>,
-    /// The same as a user of SCRAM. Controllers need each other to learn of users, so they take this one until the metadata has it.
+    /// This node's own credentials as a SCRAM user. Controllers need a quorum to load users, so they accept this one
+    /// until the metadata has it.
     pub node_user: Option<(String, Salted)>,
-    /// How it authenticates to another region, if not as to its own brokers.
+    /// The credentials for another region, if they differ from those for this cluster's brokers.
     pub region_login: Option<Arc<Credentials>>,
-    /// Those of `format --add-scram`: they are written into metadata that has no user.
+    /// The users from `format --add-scram`. They are written to the metadata if it has no user.
     pub first_users: Vec<(String, Salted)>,
-    /// Those that Kafka's `format` has left for a log that is empty, by name and mechanism.
+    /// The SCRAM credentials that Kafka's `format` left for an empty log, by user and mechanism.
     pub kafkas_first_users: BTreeMap<(String, i8), Credential>,
-    /// See there.
+    /// The node's loopback listener.
     pub door: Arc<crate::client::loopback::LoopbackListener>,
-    /// Nonces are made of it.
+    /// The secret from which nonces are derived.
     pub secret: Secret<Vec<u8>>,
     /// `connection.failed.authentication.delay.ms`.
     pub(crate) refusal_delay_ms: u64,
     /// `sasl.server.max.receive.size`.
     pub(crate) login_bytes_max: usize,
-    /// Of all shards.
+    /// The quota meters, which all shards share.
     pub(crate) meters: Arc<Meters>,
 }
 
 impl SecuritySettings {
-    /// With listeners that are plaintext.
+    /// Reads the settings from the static configuration. All listeners start as plaintext.
     pub fn new(statics: &Values) -> Self {
         let at = Typed(statics);
         let text = |key: &str| statics.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
@@ -89,7 +91,7 @@ impl SecuritySettings {
         }
     }
 
-    /// What the listener of that name speaks.
+    /// The security protocol of the listener with this name.
     pub fn protocol(&self, listener: &str) -> Protocol {
         self.listeners.get(listener).map_or(Protocol::Plaintext, |it| it.protocol)
     }
@@ -102,7 +104,8 @@ impl TokenSettings {
     }
 }
 
-/// Images are compared with their settings, of which only the decisions on access are part of what an image means.
+/// Comparing images compares their settings too. Of these, only the authorizer and the token settings affect an image's
+/// meaning.
 impl PartialEq for SecuritySettings {
     fn eq(&self, other: &Self) -> bool {
         (&self.authorizer, &self.tokens) == (&other.authorizer, &other.tokens)

@@ -1,4 +1,4 @@
-//! Records make an image.
+//! Applies metadata records to an image.
 
 use super::{INTERNAL_TOPICS, MetadataImage, PartitionImage, TopicImage};
 use crate::config::resource::ResourceType;
@@ -11,13 +11,13 @@ use protocol::messages::{ConfigRecord, PartitionChangeRecord};
 use protocol::metadata_record::MetadataRecord;
 use std::sync::Arc;
 
-/// In a [`PartitionChangeRecord`]: the leader stays.
+/// The leader value in a [`PartitionChangeRecord`] that means "no change".
 const LEADER_AS_IT_WAS: i32 = -2;
 
-/// A record that does not fit the image: the log was written by something else, or is damaged.
+/// A record conflicts with the image: the log is corrupt, or was written by another implementation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// A topic of that name or id is there already.
+    /// A topic with that name or id already exists.
     #[error("the topic {0} is created twice")]
     TopicExists(String),
     /// No topic has that id.
@@ -26,7 +26,7 @@ pub enum ApplyError {
     /// No broker has that id.
     #[error("the record refers to broker {0}, which is not registered")]
     NoSuchBroker(i32),
-    /// A type, a version or a kind of resource that came later.
+    /// The record type, version or resource type is from a newer version.
     #[error("the record is not known")]
     Unknown,
     /// Partitions come in order, without gaps.
@@ -39,7 +39,7 @@ pub enum ApplyError {
         /// Partition in the record.
         got: i32,
     },
-    /// Producer ids never go back.
+    /// The next producer id must not decrease.
     #[error("producer ids go back from {have} to {got}")]
     ProducerIdsBack {
         /// Next id so far.
@@ -71,7 +71,7 @@ impl MetadataImage {
         self.resolve_all();
     }
 
-    /// Everything below this offset of the metadata log is part of the image now.
+    /// Records that the image includes the metadata log up to `end_offset`.
     pub fn advance(&mut self, end_offset: i64) {
         assert!(end_offset >= self.end_offset, "the metadata goes back from {} to {end_offset}", self.end_offset);
         self.end_offset = end_offset;
@@ -125,7 +125,7 @@ impl MetadataImage {
                 self.cluster_id = Some(Arc::from(note.cluster_id.as_str()));
                 self.deleted = Arc::new(note.deleted_topics.iter().copied().collect_set());
             }
-            // What a transaction encloses is the replay's business.
+            // `Replay` handles metadata transactions.
             NoOp(_) | ZkMigrationState(_) | BeginTransaction(_) | EndTransaction(_) | AbortTransaction(_) => {}
             Unknown(_) => return Err(ApplyError::Unknown),
         }
@@ -144,7 +144,7 @@ impl MetadataImage {
         Arc::make_mut(&mut self.topics).insert(Arc::clone(&name), Arc::new(topic));
         Arc::make_mut(&mut self.ids).insert(id, name);
         if self.deleted.contains(&id) {
-            // Its files were taken over again.
+            // The topic's files were imported again, so they must not be removed.
             Arc::make_mut(&mut self.deleted).remove(&id);
         }
         Ok(())
@@ -210,7 +210,7 @@ impl MetadataImage {
         if change.leader_recovery_state >= 0 {
             partition.leader_recovery_state = change.leader_recovery_state;
         }
-        // Naming a leader raises the epoch, be it the same one.
+        // Setting a leader bumps the leader epoch, even if the leader is the same.
         if change.leader != LEADER_AS_IT_WAS {
             partition.leader = change.leader;
             partition.leader_epoch = partition.leader_epoch.saturating_add(1);
@@ -219,7 +219,7 @@ impl MetadataImage {
         Ok(())
     }
 
-    /// No replica outside the ISR may lead any more: of the topic `name`, or of all where it is empty.
+    /// Clears the eligible leader replicas of the topic `name`, or of all topics if it is empty.
     fn clear_eligible(&mut self, name: &str) {
         let has_some = |of: &PartitionImage| of.eligible_leader_replicas.is_some() || of.last_known_elr.is_some();
         for topic in Arc::make_mut(&mut self.topics).values_mut() {
@@ -261,7 +261,7 @@ impl MetadataImage {
         values.unwrap_or_default()
     }
 
-    /// Broker configuration changed: every topic's settings may have.
+    /// Recomputes every topic's effective settings after a change of the broker configuration.
     fn resolve_all(&mut self) {
         let mut topics = Arc::clone(&self.topics);
         for topic in Arc::make_mut(&mut topics).values_mut() {
@@ -281,7 +281,7 @@ fn set(values: &mut Values, key: &str, value: Option<&str>) {
     };
 }
 
-/// An empty list of eligible replicas is none, which every version of the record can say.
+/// Normalizes empty lists of eligible leader replicas to `None`, which every record version can encode.
 fn drop_empty_lists(partition: &mut PartitionImage) {
     partition.eligible_leader_replicas.take_if(|list| list.is_empty());
     partition.last_known_elr.take_if(|list| list.is_empty());

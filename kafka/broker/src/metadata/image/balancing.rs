@@ -34,7 +34,7 @@ impl MetadataImage {
         self.listed_brokers(DECOMMISSIONED)
     }
 
-    /// Those, and the ones that are being drained.
+    /// The brokers that are decommissioned or being drained.
     pub(crate) fn leaving_brokers(&self) -> Vec<i32> {
         let mut ids = self.decommissioned_brokers();
         ids.extend(self.job().iter().flat_map(|job| job.task.leaving()));

@@ -1,4 +1,4 @@
-//! What the image says of brokers: which there are, which may have replicas in sync, and where they are reached.
+//! Queries about brokers: their registrations, their endpoints, and which of their replicas may be in the ISR.
 
 use super::{MetadataImage, PartitionImage};
 use crate::config::cordon;
@@ -109,7 +109,8 @@ impl MetadataImage {
         self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_ONE_WAY_ACKS))
     }
 
-    /// Whether a broker sends replica reports. One that is not registered holds nothing up.
+    /// Whether a broker sends replica reports. An unregistered broker counts as sending them, so that it blocks
+    /// nothing.
     pub(crate) fn sends_replica_reports(&self, id: i32) -> bool {
         self.broker(id).is_none_or(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))
     }
@@ -210,7 +211,7 @@ impl MetadataImage {
         self.broker(self.settings.node_of(id))?.rack.as_deref()
     }
 
-    /// Where a registered broker has the listener of that name.
+    /// The endpoint of a registered broker's listener with this name.
     pub fn endpoint(&self, id: i32, listener: &str) -> Option<Endpoint> {
         let at = self.broker(id)?.end_points.iter().find(|at| at.name.eq_ignore_ascii_case(listener))?;
         Some(Endpoint { id, host: at.host.to_string(), port: at.port })
@@ -227,12 +228,12 @@ impl MetadataImage {
         self.inter_broker_address(id).filter(|_| self.is_unfenced(id))
     }
 
-    /// Those of all unfenced brokers.
+    /// The inter-broker addresses of all unfenced brokers.
     pub(crate) fn broker_addresses(&self) -> Vec<raft::Address> {
         self.brokers().into_iter().filter_map(|id| self.broker_address(id)).collect()
     }
 
-    /// The brokers that are alive, as a client that reached us at `local` is told them.
+    /// The endpoints of the live brokers, as advertised to a client that connected to `local`.
     pub fn live_endpoints(&self, local: SocketAddr) -> Vec<Endpoint> {
         self.brokers()
             .into_iter()
@@ -241,7 +242,8 @@ impl MetadataImage {
             .collect()
     }
 
-    /// Where that client reaches a broker. This node's address can depend on `local`, and each of its cores can have one.
+    /// A broker's endpoints, as advertised to a client that connected to `local`. This node's endpoint can depend on
+    /// `local`, and each of its cores can have its own.
     pub(crate) fn client_endpoints(&self, id: i32, local: SocketAddr) -> Vec<Endpoint> {
         if id == self.settings.node_id {
             self.settings.core_endpoints(local)
@@ -255,28 +257,28 @@ impl MetadataImage {
         self.controller.as_ref().map(|known| known.0)
     }
 
-    /// Where it is reached.
+    /// The address of the active controller.
     pub(crate) fn controller_address(&self) -> Option<&Address> {
         self.controller.as_ref().map(|known| &known.1)
     }
 
-    /// The broker that clients are to send administration to. Any that is alive will do, since all forward it.
+    /// The controller id that is reported to clients. Any live broker will do, since all forward admin requests.
     pub(crate) fn controller_for_clients(&self) -> i32 {
         let mut candidates = self.controller_id().into_iter().chain([self.settings.node_id]).chain(self.brokers());
         candidates.find(|id| self.is_unfenced(*id)).unwrap_or(-1)
     }
 
-    /// This image, as one of that cluster.
+    /// Returns this image with the given cluster id.
     pub(crate) fn of_cluster(self, id: &str) -> Self {
         Self { cluster_id: Some(id.into()), ..self }
     }
 
-    /// This image, with these voters.
+    /// Returns this image with the given quorum state.
     pub(crate) fn with_quorum(self, quorum: QuorumState) -> Self {
         Self { quorum: quorum.into(), ..self }
     }
 
-    /// This image, under that controller and on a node of that health.
+    /// Returns this image with the given active controller and node health.
     pub(crate) fn with_controller_and_health(&self, controller: Option<(i32, Address)>, health: NodeHealth) -> Self {
         Self { controller: controller.map(Arc::new), health: Arc::new(health), ..self.clone() }
     }

@@ -1,4 +1,4 @@
-//! What the metadata says of clients: their quotas, access rules, credentials and delegation tokens.
+//! The client-related metadata: quotas, ACLs, SCRAM credentials and delegation tokens.
 
 use crate::metadata::record::Record;
 use crate::quota::{Entity, Quotas};
@@ -15,24 +15,24 @@ use security::sasl::scram::Credential;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A delegation token. Its secret is in no record: it follows from the id and the brokers' key.
+/// A delegation token. Its HMAC is not stored, but derived from the token id and the brokers' secret key.
 pub type Token = DelegationTokenRecord<'static>;
 
-/// See the module. Cloning shares everything.
+/// Quotas, ACLs, SCRAM credentials and delegation tokens. Clones share all data.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Clients {
-    /// By whom they are for.
+    /// Client quotas, by entity.
     pub quotas: Arc<Quotas>,
-    /// The access rules.
+    /// The ACLs.
     pub acls: Arc<Acls>,
-    /// Of SCRAM, by user and by the number of the mechanism.
+    /// SCRAM credentials, by user and mechanism number.
     pub credentials: Arc<BTreeMap<(String, i8), Credential>>,
-    /// By id.
+    /// Delegation tokens, by token id.
     pub tokens: Arc<BTreeMap<String, Token>>,
 }
 
 impl Clients {
-    /// The records that make this, in the order in which Kafka writes them.
+    /// The records that rebuild this state, in the order in which Kafka writes them.
     pub fn records(&self) -> impl Iterator<Item = Record> {
         let quotas = self
             .quotas
@@ -44,7 +44,7 @@ impl Clients {
         quotas.chain(rules).chain(credentials).chain(self.tokens.values().cloned().map(Record::from))
     }
 
-    /// Takes a record; those of other kinds change nothing.
+    /// Applies a record. Records of other types are ignored.
     pub(crate) fn apply(&mut self, record: &MetadataRecord<'_>) {
         match record {
             MetadataRecord::ClientQuota(quota) => {
@@ -123,7 +123,7 @@ pub fn quota_record(entity: &Entity, key: &str, value: Option<f64>) -> Record {
     .into()
 }
 
-/// Adds a rule.
+/// Adds an ACL.
 pub fn acl_record(id: Uuid, acl: &Acl) -> Record {
     Record::from(AccessControlEntryRecord {
         id,

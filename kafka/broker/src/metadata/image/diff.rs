@@ -1,4 +1,4 @@
-//! What a newer image changes for the partitions.
+//! Computes the partition changes between two images.
 
 use super::{MetadataImage, TopicImage};
 use crate::config::remote::EVER_TIERED;
@@ -26,11 +26,11 @@ pub enum Change {
     Created,
     /// It is gone, with its topic.
     Removed,
-    /// Its topic's settings, its leader or its replicas are others.
+    /// Its topic's settings, its leader or its replicas have changed.
     Changed,
 }
 
-/// What changed from `old` to `new`. Removals come first, so that a topic made again under its name finds it free.
+/// The changes from `old` to `new`. Removals come first, so that the name of a re-created topic is free.
 pub fn diff(old: &MetadataImage, new: &MetadataImage) -> Vec<PartitionChange> {
     diff_where(old, new, |_, _, _| true)
 }
@@ -53,7 +53,7 @@ pub(super) fn removed_topics<'a>(
     old.topics().take_while(|_| !new.has_same_topic_ids(old)).filter(|topic| !new.ids.contains_key(&topic.id))
 }
 
-/// The topics of `new` that may differ in `old`, each after its version there.
+/// The topics of `new` that may have changed, each paired with its version in `old`.
 pub(super) fn changed_topics<'a>(
     old: &'a MetadataImage,
     new: &'a MetadataImage,

@@ -1,4 +1,4 @@
-//! New ids: random 128-bit numbers that tools can print and take back.
+//! Generates ids: random 128-bit numbers that tools can print and parse.
 
 use crate::random::Random;
 use protocol::Uuid;
@@ -6,14 +6,14 @@ use protocol::Uuid;
 /// Kafka reserves it for its own metadata topic.
 const ONE: u128 = 1;
 
-/// The id that a process registers with, from the random number that it drew at its start.
+/// The incarnation id that a process registers with, derived from the random number that it drew at startup.
 pub(crate) fn incarnation_id(incarnation: u64) -> Uuid {
     let mut random = Random::new(!incarnation);
     random_uuid(&mut || random.draw())
 }
 
-/// A random (version 4) id that is none of Kafka's reserved ones and whose base64 form does not start with a dash, which
-/// command lines would take for an option. `random` is asked again until that holds.
+/// A random (version 4) UUID that Kafka does not reserve, and whose base64 form does not start with a dash, which
+/// command lines would parse as an option. Calls `random` until both hold.
 pub fn random_uuid(random: &mut impl FnMut() -> u128) -> Uuid {
     loop {
         let mut bytes = random().to_be_bytes();

@@ -1,4 +1,4 @@
-//! The brokers and controllers that have registered, each as the record that a snapshot has of it.
+//! The registered brokers and controllers, each stored as its registration record in a snapshot.
 
 use super::ApplyError;
 use protocol::Str;
@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 /// The nodes of the cluster, by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
-    /// With every change since they registered.
+    /// Broker registrations, with all later changes applied.
     pub brokers: BTreeMap<i32, RegisterBrokerRecord<'static>>,
-    /// They register since Kafka 3.7.
+    /// Controller registrations, which exist since Kafka 3.7.
     pub controllers: BTreeMap<i32, RegisterControllerRecord<'static>>,
 }
 

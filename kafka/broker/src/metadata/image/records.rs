@@ -1,4 +1,4 @@
-//! An image says which records make it.
+//! Converts an image back into metadata records.
 
 use super::MetadataImage;
 use crate::config::resource::ResourceType;
@@ -7,9 +7,9 @@ use crate::metadata::record::{self, METADATA_VERSION, Record};
 use protocol::metadata_record::{MetadataRecord, Note};
 
 impl MetadataImage {
-    /// Kafka's records that make this image out of an empty one.
+    /// The Kafka records that rebuild this image from an empty one.
     pub fn records(&self) -> Vec<MetadataRecord<'_>> {
-        // Kafka reads the others by its level.
+        // `metadata.version` comes first, because Kafka interprets the other records by its level.
         let (first, others): (Vec<_>, Vec<_>) = self.features.iter().partition(|(name, _)| *name == METADATA_VERSION);
         let mut records: Vec<MetadataRecord<'_>> =
             first.into_iter().chain(others).map(|(name, level)| record::feature(name, *level)).collect();
@@ -32,7 +32,7 @@ impl MetadataImage {
                 records.extend(values.map(|(key, value)| record::config(kind, name, key, Some(value))));
             }
         }
-        // Kafka refuses a record that does not raise them.
+        // Kafka rejects a record that does not increase the next producer id.
         if self.next_producer_id > 0 {
             records.push(record::producer_ids(self.next_producer_id));
         }
@@ -40,7 +40,7 @@ impl MetadataImage {
         records
     }
 
-    /// What Kafka has no record for; `None` in an image of Kafka's own.
+    /// The *note*: a Ringlog record with the state that Kafka has no record for. `None` if only Kafka wrote the image.
     pub fn note(&self) -> Option<Record> {
         let deleted_topics = self.deleted.iter().copied().collect();
         Some(Record::Note(Note { cluster_id: self.cluster_id()?.to_owned(), deleted_topics }))

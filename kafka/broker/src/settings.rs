@@ -25,22 +25,22 @@ use std::net::{IpAddr, SocketAddr};
 pub struct ListenerSettings {
     /// Its name, in upper case.
     pub name: String,
-    /// Where it listens; port 0 lets the system choose.
+    /// The bind address. With port 0 the operating system chooses the port.
     pub bind: SocketAddr,
-    /// What Metadata answers, when that differs from where it listens. An empty host and port 0 are those that the client
-    /// reached.
+    /// The host and port advertised in Metadata responses, if they differ from the bind address. An empty host or port
+    /// 0 stands for the host or port that the client connected to.
     pub advertised: Option<(String, u16)>,
 }
 
 impl ListenerSettings {
-    /// Host and port to be told to a client that reached this listener at `local`.
+    /// The host and port to advertise to a client that connected to this listener at `local`.
     pub fn endpoint(&self, local: SocketAddr) -> (String, u16) {
         let reached = || local.ip().to_canonical().to_string();
         let (host, port) = self.advertised.as_ref().map_or(("", 0), |(host, port)| (host, *port));
         (if host.is_empty() { reached() } else { host.to_owned() }, if port == 0 { local.port() } else { port })
     }
 
-    /// `ports` are those of cores, if they have their own.
+    /// Whether this listener accepted a connection at `local`. `ports` are its per-core ports, if any.
     fn took(&self, local: SocketAddr, ports: &[u16]) -> bool {
         let ip = |addr: IpAddr| addr.to_canonical();
         let port = self.bind.port() == local.port() || self.bind.port() == 0 || ports.contains(&local.port());
@@ -56,17 +56,17 @@ pub struct BrokerSettings {
     /// Random at each start. It seeds generated ids, such as those of fetch sessions, so that an id from a previous
     /// process is unlikely to be valid in this one.
     pub incarnation: u64,
-    /// The cluster's id where the data folders name one already; else the first start draws one.
+    /// The cluster id found in the log directories. Without one, the first startup generates it.
     pub cluster_id: Option<String>,
     /// The configured quorum. Without one the node is the only voter, and has no controller listener.
     pub cluster: Option<ClusterSettings>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// The directories of `log.dirs`, in order; none where the host has not said.
+    /// The directories of `log.dirs`, in order. Empty if the host has not provided them.
     pub log_dirs: Vec<LogDir>,
     /// In the order of `listeners`.
     pub listeners: Vec<ListenerSettings>,
-    /// Who has to prove what, and who may do what.
+    /// Authentication, authorization and quota settings.
     pub security: SecuritySettings,
     /// The port of each core, by listener; empty unless each has its own (`core.endpoints`).
     pub core_ports: Vec<Vec<u16>>,
@@ -106,11 +106,11 @@ pub struct BrokerSettings {
     pub core_connection_moves: bool,
     /// `core.connection.moves.bytes`: traffic over which that is measured.
     pub core_connection_moves_bytes: u64,
-    /// `legacy.clients`: whether clients are served that Kafka 4.0 turned away.
+    /// `legacy.clients`: whether to serve the old clients that Kafka 4.0 no longer supports.
     pub legacy_clients: LegacyClients,
     /// Memory of a shard for converting their message sets, in bytes; the `node` crate knows how much there is.
     pub legacy_bytes_max: usize,
-    /// The levels that our loggers start with.
+    /// The initial log levels.
     pub loggers: Loggers,
 }
 

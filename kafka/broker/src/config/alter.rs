@@ -1,20 +1,20 @@
-//! What an alteration makes of the values of one resource (KIP-339). Which values are allowed is said by each kind of
-//! resource; which resources there are, by the [controller](crate::controller).
+//! Applies IncrementalAlterConfigs operations (KIP-339) to the configs of one resource. Each resource type validates
+//! its own values, and the [controller](crate::controller) checks that the resource exists.
 
 use super::layers::Values;
 use super::value::{Kind, joined, words_of};
 
-/// What is to happen to one key, with Kafka's number for it.
+/// An operation on one key, with Kafka's number for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum Operation {
-    /// It gets this value.
+    /// Sets the value.
     Set = 0,
-    /// It falls back to what stands behind it.
+    /// Removes the override, so that the next layer applies.
     Delete = 1,
-    /// These words are added to its list, if they are not in it.
+    /// Appends the items that the list does not contain yet.
     Append = 2,
-    /// These words are taken from its list.
+    /// Removes the items from the list.
     Subtract = 3,
 }
 
@@ -40,30 +40,30 @@ impl Operation {
 pub struct Step {
     /// The key.
     pub key: String,
-    /// What happens to it.
+    /// The operation.
     pub operation: Operation,
-    /// The operand; without meaning for [`Operation::Delete`].
+    /// The operand. [`Operation::Delete`] ignores it.
     pub value: String,
 }
 
-/// Words can be added to lists only.
+/// APPEND or SUBTRACT was requested for a key that is not a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotAList {
     /// The key.
     pub key: String,
-    /// What was to be done.
+    /// The requested operation.
     pub operation: Operation,
 }
 
-/// What the keys of one kind of resource are like.
+/// The config keys of one resource type.
 pub trait Keys {
     /// The type of a key's values.
     fn kind(&self, key: &str) -> Option<Kind>;
-    /// What counts where nothing is set: a list grows from there.
+    /// The value that applies without an override. APPEND and SUBTRACT start from it.
     fn standing(&self, key: &str) -> String;
 }
 
-/// `values` after all steps, or nothing of them.
+/// Returns `values` with all steps applied. If any step fails, none is applied.
 pub fn apply(values: &Values, steps: &[Step], keys: &impl Keys) -> Result<Values, NotAList> {
     let mut altered = values.clone();
     for step in steps {

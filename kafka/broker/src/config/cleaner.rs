@@ -1,10 +1,10 @@
-//! How fast compaction goes about, as somebody set it: the `log.cleaner.*` keys that Kafka changes at run time and that are not
-//! a topic's. What nobody set is storage's to know.
+//! The log cleaner's throughput settings: the dynamic `log.cleaner.*` keys that have no topic-level counterpart. The
+//! storage engine supplies the default of any that is not set.
 
 use super::layers::{Layers, Source};
 use super::value::decimal;
 
-/// See the module. Of all shards together.
+/// The log cleaner's configured settings, for all shards together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanerSettings {
     /// `log.cleaner.backoff.ms`.
@@ -16,11 +16,11 @@ pub struct CleanerSettings {
 }
 
 impl CleanerSettings {
-    /// What these layers say.
+    /// Reads the settings from these layers.
     pub fn resolve(layers: Layers<'_>) -> CleanerSettings {
         let number = |name| {
             let (value, source) = layers.broker_value(name)?;
-            // Kafka counts the bytes a second in fractions; nothing is lost by leaving these out.
+            // Kafka's rate is a floating-point number. Its fraction is insignificant, and is dropped.
             decimal(&value).filter(|_| source != Source::Default).map(|number| number as u64)
         };
         CleanerSettings {

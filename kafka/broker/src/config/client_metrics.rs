@@ -10,7 +10,7 @@ pub struct ClientMetricsKey {
     pub name: &'static str,
     /// The type of its value.
     pub kind: Kind,
-    /// The value when nobody says anything.
+    /// The default value.
     pub default: &'static str,
     /// What it means.
     pub doc: &'static str,

@@ -1,6 +1,7 @@
-//! When an acknowledgement may be sent: the setting, and which of several settings wins.
+//! The durability setting, which determines when a write may be acknowledged, and the precedence of the related
+//! configs.
 //!
-//! Deviation from Kafka: there an acknowledgement never waits for the device. Here it does unless someone asked for less.
+//! In Kafka an acknowledgement never waits for an fsync. In Ringlog it does, unless a weaker durability is configured.
 
 use log_types::Durability;
 

@@ -1,5 +1,5 @@
-//! The configuration keys of a group: those of the consumer (KIP-848), share (KIP-932) and streams (KIP-1071) protocols. Each has
-//! broker keys that supply its value and others that bound it, so that one group cannot ask for what the operator forbids.
+//! The group config keys of the consumer (KIP-848), share (KIP-932) and streams (KIP-1071) protocols. Broker keys
+//! supply each one's default and bounds, so that a group cannot exceed the operator's limits.
 
 use super::layers::{Layers, Said, Source, Values};
 use super::value::{InvalidValue, Kind, Rule, check, words_of};
@@ -17,9 +17,9 @@ pub struct GroupKey {
     pub kind: Kind,
     /// What its value must satisfy.
     pub rule: Rule,
-    /// The value when nobody says anything.
+    /// The default value.
     pub default: &'static str,
-    /// The broker key that supplies the value where the group says nothing, if there is one.
+    /// The broker key that applies if the group has no override, if there is one.
     pub synonym: Option<&'static str>,
     /// The broker key with the least value, and its default.
     pub least: Bound,

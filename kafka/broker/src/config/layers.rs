@@ -1,4 +1,4 @@
-//! Where a value comes from: the layers that may hold it, strongest first, as DescribeConfigs shows them.
+//! The layers that can supply a config value, in order of precedence, as DescribeConfigs reports them.
 
 use super::topic::{self, TopicKey};
 use std::borrow::Cow;
@@ -22,11 +22,11 @@ pub enum Source {
     DynamicDefault = 3,
     /// Set in the properties file or on the command line.
     Static = 4,
-    /// Set by nobody.
+    /// The built-in default.
     Default = 5,
     /// The level of a logger, set at run time or not.
     Logger = 6,
-    /// Set on a subscription to metrics of clients.
+    /// Set on a client metrics subscription.
     ClientMetrics = 7,
     /// Set on a group.
     Group = 8,
@@ -44,7 +44,7 @@ pub struct Layers<'a> {
 }
 
 impl<'a> Layers<'a> {
-    /// Everything that someone said about these broker keys, strongest first: by layer, then by key.
+    /// Every configured value of these broker keys, in order of precedence: by layer, then by key.
     pub fn said(self, keys: impl Iterator<Item = &'a str> + Clone) -> impl Iterator<Item = (&'a str, &'a str, Source)> {
         [(self.broker, Source::DynamicBroker), (self.cluster, Source::DynamicDefault), (self.statics, Source::Static)]
             .into_iter()
@@ -53,7 +53,7 @@ impl<'a> Layers<'a> {
             })
     }
 
-    /// The value that counts for one broker key, and where it came from; `None` where nobody set it and Kafka has no default.
+    /// The effective value of a broker key, and its source; `None` if it is not set and Kafka has no default.
     pub fn broker_value(self, name: &'a str) -> Option<Said<'a>> {
         let default = || Some((super::broker::find(name)?.default?.into(), Source::Default));
         self.said([name].into_iter()).next().map(|(_, value, source)| (value.into(), source)).or_else(default)
@@ -64,12 +64,12 @@ impl<'a> Layers<'a> {
         self.broker.get(name).or_else(|| self.cluster.get(name)).map(|value| value.trim())
     }
 
-    /// A broker key as a number or word of type `T`.
+    /// The effective value of a broker key, parsed as `T`.
     pub fn broker_parsed<T: std::str::FromStr>(self, name: &'a str) -> Option<T> {
         self.broker_value(name)?.0.trim().parse().ok()
     }
 
-    /// The value that counts for one topic key, and where it came from.
+    /// The effective value of a topic key, and its source.
     pub fn topic_value(self, key: &TopicKey, overrides: &'a Values) -> Said<'a> {
         if let Some(value) = overrides.get(key.name) {
             return (Cow::Borrowed(value), Source::Topic);

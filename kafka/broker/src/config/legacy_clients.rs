@@ -1,24 +1,24 @@
-//! Whether clients are served that Kafka 4.0 turned away (KIP-896), and what they are told.
+//! Whether the protocol versions that Kafka 4.0 removed (KIP-896) are served, and whether they are advertised.
 
 use protocol::{ApiKey, legacy, supported};
 
 /// `legacy.clients`: whether versions that Kafka 4.0 removed are served.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LegacyClients {
-    /// To whoever asks for them; ApiVersions does not list them, so that clients that negotiate do not.
+    /// Served, but not listed in ApiVersions, so that clients that negotiate versions do not choose them.
     #[default]
     Unadvertised,
-    /// And listed.
+    /// Served, and listed in ApiVersions.
     Advertised,
     /// Refused, as Kafka 4.3.1 does.
     Off,
 }
 
 impl LegacyClients {
-    /// The words of the configuration.
+    /// The valid config values.
     pub const WORDS: &'static [&'static str] = &["unadvertised", "advertised", "off"];
 
-    /// By its word; `None` for any other.
+    /// Parses a config value; `None` if it is invalid.
     pub fn from_word(word: &str) -> Option<Self> {
         Some(match word {
             "unadvertised" => LegacyClients::Unadvertised,

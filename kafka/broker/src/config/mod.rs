@@ -1,7 +1,7 @@
-//! Configuration as data: what keys exist, what values they take, and what a topic's settings come to.
+//! Configuration as data: the keys, their valid values, and how a topic's effective settings are resolved.
 //!
-//! Where values come from (files, flags) is the `node` crate's business; what changed at run time is in the
-//! [metadata image](crate::metadata).
+//! The `node` crate reads static values from files and flags. Dynamic values are in the [metadata
+//! image](crate::metadata).
 
 pub mod alter;
 pub(crate) mod backup;

@@ -1,7 +1,7 @@
-//! The configuration keys of a topic: Kafka 4.3.1's thirty-three, [those of 4.4](SINCE_4_4) and [our own](OWN), each with its type, rule,
-//! default, the broker keys that stand in where the topic says nothing, and what it means.
+//! The topic config keys: the 33 of Kafka 4.3.1, [those of 4.4](SINCE_4_4) and [Ringlog's own](OWN). Each has its type,
+//! rule, default, documentation, and the broker keys that apply if the topic has no override.
 //!
-//! What the values come to for one topic is in [`topic_settings`](super::topic_settings).
+//! [`topic_settings`](super::topic_settings) resolves a topic's effective settings.
 
 use super::durability::DurabilityClass;
 use super::layers::Values;
@@ -59,7 +59,7 @@ pub struct TopicKey {
     pub kind: Kind,
     /// What its value must satisfy.
     pub rule: Rule,
-    /// The value when nobody says anything.
+    /// The default value.
     pub default: &'static str,
     /// Broker keys that supply the value, strongest first.
     pub synonyms: &'static [Synonym],

@@ -1,4 +1,4 @@
-//! What all layers of configuration come to for one topic, typed.
+//! A topic's effective, typed settings, resolved from all configuration layers.
 
 use super::durability::{self, DurabilityClass, Wishes};
 use super::layers::{Layers, Source, Values};

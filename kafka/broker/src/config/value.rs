@@ -1,5 +1,4 @@
-//! The values that configuration keys take: their type, the rule they obey and the check of both. Kafka's counterpart
-//! is `ConfigDef` in its clients library.
+//! The types and validation rules of config values. Kafka's counterpart is `ConfigDef` in its clients library.
 
 #[doc(hidden)]
 pub use crate::compat::in_config::*;
@@ -12,7 +11,7 @@ use std::fmt;
 pub enum Kind {
     /// `true` or `false`, in any case.
     Boolean = 1,
-    /// Free text, unless the rule says more.
+    /// Any text, unless the rule restricts it.
     String = 2,
     /// A signed 32-bit number.
     Int = 3,
@@ -55,7 +54,8 @@ pub enum Rule {
     NonEmpty,
 }
 
-/// A value that its key does not take, said twice: as Kafka says it, which tools show and look for, and as a whole sentence.
+/// An invalid config value. It has both Kafka's error message, which tools show and match on, and a description of the
+/// allowed values.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct InvalidValue {
@@ -63,20 +63,20 @@ pub struct InvalidValue {
     pub key: String,
     /// The value as it was given.
     pub value: String,
-    /// What Kafka tells a client.
+    /// Kafka's error message for the client.
     pub message: String,
-    /// What would have been taken.
+    /// A description of the allowed values.
     pub allowed: String,
 }
 
 impl InvalidValue {
-    /// A refusal that says what is allowed.
+    /// An error whose message lists the allowed values.
     pub fn new(key: &str, value: &str, allowed: impl fmt::Display) -> Self {
         let message = format!("Invalid value {value} for configuration {key}: {allowed}");
         Self::saying(key, value, message, allowed)
     }
 
-    /// A refusal in these words.
+    /// An error with the given message.
     pub fn saying(key: &str, value: &str, message: impl Into<String>, allowed: impl fmt::Display) -> Self {
         Self { key: key.to_owned(), value: value.to_owned(), message: message.into(), allowed: allowed.to_string() }
     }
@@ -89,7 +89,7 @@ pub fn check(key: &str, kind: Kind, rule: Rule, value: &str) -> Result<(), Inval
         .map_or(Ok(()), |message| Err(InvalidValue::saying(key, value, message, Allowed(kind, rule))))
 }
 
-/// What Kafka says is wrong with a value.
+/// Kafka's error message for a value, if it is invalid.
 fn fault(key: &str, kind: Kind, rule: Rule, value: &str) -> Option<String> {
     let wrong = |shown: &str, why: &str| Some(format!("Invalid value {shown} for configuration {key}: {why}"));
     let typed = match kind {
@@ -157,12 +157,12 @@ fn one_of(words: &[&str]) -> String {
     format!("String must be one of: {}", words.join(", "))
 }
 
-/// An empty list is one without words; `a,` is a list with an empty one.
+/// Whether a list has an empty item, as `a,` does. An empty list has no items.
 fn has_empty_words(list: &str) -> bool {
     !list.trim().is_empty() && list.split(',').any(|word| word.trim().is_empty())
 }
 
-/// A value as DescribeConfigs shows it: what was understood, rather than what was written.
+/// The normalized form of a value, as DescribeConfigs shows it.
 pub fn shown(kind: Kind, value: &str) -> String {
     let value = value.trim();
     match kind {
@@ -215,7 +215,7 @@ pub fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-/// Says in words what a type and rule allow.
+/// Displays the values that a type and rule allow.
 #[derive(Clone, Copy, Debug)]
 pub struct Allowed(pub Kind, pub Rule);
 

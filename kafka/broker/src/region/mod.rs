@@ -44,7 +44,7 @@ const LOOK_AGAIN_MS: u64 = 100;
 const LOOK_REFUSED_MS: u64 = 5_000;
 /// How long a reported connection failure stands before another may replace it.
 const FAULT_MS: u64 = 15_000;
-/// Milliseconds that the peer has for an answer.
+/// The timeout for the peer's response, in milliseconds.
 const CALL_MS: u64 = 5_000;
 /// Metadata names the ids of topics from this version on.
 const IDS_SINCE: i16 = 12;
@@ -147,7 +147,7 @@ pub(crate) struct Region {
     due_ms: u64,
     /// Which of the peer's addresses is asked.
     turn: usize,
-    /// Those at which another cluster answers.
+    /// The addresses at which a different cluster responds.
     strangers: Vec<Address>,
     duties: Duties,
     events: VecDeque<RegionEvent>,

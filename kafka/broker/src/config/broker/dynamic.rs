@@ -1,15 +1,15 @@
-//! Which broker keys change at run time, and which values they take then. A key that cannot change is refused with the
-//! reason; so is one that would be stored without anybody acting on it although somebody would count on that.
+//! Validates dynamic broker configs. A key that cannot change at run time is rejected with the reason, and so is one
+//! that an operator would rely on although it would have no effect.
 //!
-//! A name that nobody knows is stored, as in Kafka, where plug-ins have keys of their own: tools may count on it. It is shown like a
-//! secret.
+//! An unknown key is stored, as in Kafka, where plug-ins have their own keys and tools may rely on that. Its value is
+//! treated as sensitive.
 
 use super::{BrokerKey, Scope, Standing, base, find, is_of_protection, judge};
 use crate::config::layers::Values;
 use crate::config::value::{InvalidValue, words_of};
 use std::net::IpAddr;
 
-/// For whom values are set.
+/// The target of a dynamic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
     /// One broker.
@@ -23,10 +23,10 @@ pub(crate) fn per_ip_default(connections_max: usize) -> usize {
     connections_max - connections_max / 10
 }
 
-/// Keys that Kafka changes at run time and that are read once here.
+/// Keys that are dynamic in Kafka, but that Ringlog reads only at startup.
 pub const AT_START: &[&str] = &["config.providers", "listeners", "listener.security.protocol.map"];
 
-/// Names of their own that a broker, or all brokers, may have at a time. Kafka sets no bound.
+/// The most unknown keys in one broker's configs, or in the cluster-wide defaults. Kafka has no limit.
 pub const UNKNOWN_MAX: usize = 1_000;
 
 /// Checks all values that are to be set at run time.
@@ -87,7 +87,7 @@ fn validate_one(name: &str, value: &str) -> Result<(), InvalidValue> {
     }
 }
 
-/// Whether a name says where one listener's certificates are, or opens them.
+/// Whether a key configures a listener's keystore or truststore, or a password for them.
 pub fn is_of_stores(name: &str) -> bool {
     let is_store = |key: &BrokerKey| {
         ["ssl.keystore.", "ssl.truststore.", "ssl.key.password"].iter().any(|it| key.name.starts_with(it))
@@ -98,8 +98,8 @@ pub fn is_of_stores(name: &str) -> bool {
 /// The key of [`per_ip_overrides`].
 pub const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
-/// The pairs of host and number of `max.connections.per.ip.overrides`. A host is an address or a name, which is looked up where
-/// somebody may wait for that.
+/// Parses `max.connections.per.ip.overrides` into hosts and limits. A host is an address or a name. Names are resolved
+/// later, where blocking is acceptable.
 pub fn per_ip_overrides(value: &str) -> Result<Vec<(String, usize)>, InvalidValue> {
     let pair = |text: &str| {
         let (host, count) = text.rsplit_once(':')?;

@@ -1,5 +1,5 @@
-//! Keys that Kafka 4.0 does not have and that stand in files all the same: ZooKeeper's and those that went with it, and those of
-//! Confluent Platform. Each says what became of it.
+//! Keys that Kafka 4.0 does not have, but that still occur in properties files: those of ZooKeeper mode, those removed
+//! with it, and those of Confluent Platform. Each has a note on what replaced it.
 
 const BY_LOG: &str = "there is no ZooKeeper; metadata is stored in the KRaft log";
 const BY_NOTHING: &str = "removed in Kafka 4.0; nodes negotiate the inter-broker protocol";
@@ -32,7 +32,7 @@ const KEYS: &[(&str, &str)] = &[
     ("reserved.broker.max.id", "node.id names the node; ids are not generated"),
 ];
 
-/// What replaced a key of former times.
+/// The note on what replaced a removed key.
 pub(super) fn find(name: &str) -> Option<&'static str> {
     if name.starts_with("zookeeper.") {
         return Some(BY_LOG);

@@ -1,8 +1,8 @@
-//! The configuration keys of a broker: all of Kafka 4.4.0's public ones and our own, each with type, rule, default and what
-//! becomes of it here. Nothing is ignored in silence: a key has an effect, or a notice says why not, or the start is refused
-//! because going on without it would remove protection or data.
+//! The broker config keys: all public keys of Kafka 4.4.0 and Ringlog's own, each with its type, rule, default and
+//! handling. No key is silently ignored: it has an effect, or a notice explains why not, or startup fails because
+//! ignoring it would weaken security or lose data.
 //!
-//! Reading them from a file is the `node` crate's business.
+//! The `node` crate reads them from the properties file.
 
 pub mod dynamic;
 mod history;
@@ -19,27 +19,27 @@ use std::str::FromStr;
 /// memory limits read these.
 pub(crate) const HOST_DEFAULT_PREFIX: &str = "internal.host.default.";
 
-/// Whether and for whom a key can be changed at run time, as Kafka has it.
+/// A key's dynamic update mode, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// With a restart only.
+    /// Read-only: a change needs a restart.
     Fixed,
-    /// For one broker.
+    /// Per broker.
     Broker,
-    /// For one broker or all.
+    /// Per broker or cluster-wide.
     Cluster,
 }
 
-/// What becomes of a key.
+/// How Ringlog handles a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// It has an effect.
     Used,
-    /// It names a class of Java. What these of Kafka's do is built in; any other stops the start.
+    /// It names a Java class. The behaviour of these Kafka classes is built in, and any other class fails startup.
     BuiltIn(&'static [&'static str]),
-    /// It is taken and has no effect; the text says why that is fine.
+    /// It is accepted but has no effect. The text explains why that is safe.
     Notice(&'static str),
-    /// Any value but the default stops the start; the text says what would be lost.
+    /// Any value but the default fails startup. The text explains what would be lost.
     Refused(&'static str),
 }
 
@@ -54,16 +54,16 @@ pub struct BrokerKey {
     pub rule: Rule,
     /// Kafka's default; `None` where it has none.
     pub default: Option<&'static str>,
-    /// Who may change it at run time.
+    /// Its dynamic update mode.
     pub scope: Scope,
-    /// What becomes of it.
+    /// How Ringlog handles it.
     pub fate: Fate,
     /// What it is for.
     pub about: &'static str,
 }
 
 impl BrokerKey {
-    /// What a reader is told about it: what it is for, and what becomes of it here where that is something else.
+    /// The key's documentation: its purpose, and how Ringlog handles it if that differs from Kafka.
     pub fn doc(&self) -> String {
         let about = self.about;
         match self.fate {
@@ -86,7 +86,7 @@ pub fn find(name: &str) -> Option<&'static BrokerKey> {
     keys().find(|key| key.name == name)
 }
 
-/// What a key comes to where nobody set it.
+/// A key's default value.
 ///
 /// # Panics
 /// If its row has no default, or none that is a `T`.
@@ -95,7 +95,7 @@ pub fn default<T: FromStr>(name: &str) -> T {
     text.and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("{name} has no default of the type it is read as"))
 }
 
-/// Keys that Kafka has and does not list: they are described only where somebody set them.
+/// Kafka's internal keys. DescribeConfigs lists them only if they are set.
 const UNLISTED: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "follower.replication.throttled.rate",
@@ -113,8 +113,8 @@ const UNLISTED: &[&str] = &[
     "unstable.feature.versions.enable",
 ];
 
-/// The key whose values a name of one listener takes (`listener.name.NAME.KEY`, with a SASL mechanism before some keys); the key
-/// itself for every other name.
+/// The key that defines the values of `name`. For a per-listener name (`listener.name.NAME.KEY`, with a SASL mechanism
+/// before some keys) that is `KEY`, and otherwise the key of that name.
 pub fn base(name: &str) -> Option<&'static BrokerKey> {
     const OF_MECHANISMS: &[&str] = &[
         "connections.max.reauth.ms",
@@ -133,7 +133,7 @@ pub fn base(name: &str) -> Option<&'static BrokerKey> {
     find(OF_MECHANISMS.iter().find(|key| rest.ends_with(**key)).unwrap_or(&rest))
 }
 
-/// Whether the values of a name are never shown. Names that Kafka does not know may be misspelled ones that are not.
+/// Whether a key's values are never shown. An unknown name may be a misspelled sensitive key.
 pub fn is_secret(name: &str) -> bool {
     match base(name) {
         Some(key) => key.kind == Kind::Password,
@@ -141,12 +141,12 @@ pub fn is_secret(name: &str) -> bool {
     }
 }
 
-/// Whether a key is described even where nobody set it.
+/// Whether DescribeConfigs lists a key even if it is not set.
 pub fn is_listed(name: &str) -> bool {
     !UNLISTED.contains(&name) && !super::topic::SINCE_4_4.iter().any(|key| key.name == name)
 }
 
-/// Keys that say the same in other units, the strongest first.
+/// Groups of keys that set the same value in different units, in order of precedence.
 pub const UNITS: [&[&str]; 3] = [
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
     &["log.roll.ms", "log.roll.hours"],
@@ -159,22 +159,22 @@ pub fn synonyms(name: &'static str) -> &'static [&'static str] {
     UNITS.into_iter().chain([FLUSH]).find(|keys| keys[0] == name).unwrap_or(&[])
 }
 
-/// What becomes of one setting.
+/// How Ringlog handles one configured key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It has an effect, or says what is so anyway.
+    /// It has an effect, or matches what Ringlog does anyway.
     Used,
-    /// It has none, for this reason.
+    /// It has no effect, for this reason.
     Notice(&'static str),
-    /// It is of Kafka before 4.0 or of Confluent Platform; the text says what became of it.
+    /// It is a key of Kafka before 4.0 or of Confluent Platform. The text explains what replaced it.
     Historic(&'static str),
-    /// The start stops, for this reason.
+    /// Startup fails, for this reason.
     Refused(&'static str),
-    /// Nobody knows it.
+    /// The key is unknown.
     Unknown,
 }
 
-/// Judges one setting. An error: the value is not one that the key takes.
+/// Classifies one setting. Fails if the value is invalid for the key.
 pub fn judge(name: &str, value: &str) -> Result<Standing, InvalidValue> {
     let is_per_listener = |key: &&BrokerKey| is_of_protection(key.name) || key.name == "max.connections";
     let Some(key) = find(name).or_else(|| base(name).filter(is_per_listener)) else {
@@ -206,7 +206,7 @@ pub fn is_of_protection(key: &str) -> bool {
 /// The SASL keys of Kafka's Java client that its broker does not have. They get into broker files with a copied block of settings.
 const OF_CLIENTS: [&str; 2] = ["sasl.mechanism", "sasl.oauthbearer.header.urlencode"];
 
-/// Names outside the table: families of names, and what Kafka had before 4.0.
+/// Classifies a name that is not in the table: a member of a family of names, or a key of Kafka before 4.0.
 fn judge_others(name: &str) -> Standing {
     let of_listener = name.strip_prefix("listener.name.").unwrap_or_default();
     let is_named =

@@ -1,7 +1,7 @@
-//! The table of all broker keys, a file for each family: all of Kafka 4.4.0's public ones and our own. A row says a key's type,
-//! name, default, rule and who may change it at run time; then what becomes of it here, and what it is for, in our own words.
+//! The table of all broker keys, with one file per family: all public keys of Kafka 4.4.0 and Ringlog's own. A row
+//! gives a key's type, name, default, rule and dynamic update mode, then how Ringlog handles it, and its purpose.
 //!
-//! What the table is asked is in the module above.
+//! The parent module has the lookup functions.
 
 mod authorization;
 mod balancing;
@@ -71,12 +71,12 @@ impl Row {
         self.becomes(Fate::BuiltIn(classes), about)
     }
 
-    /// It is taken and has no effect, for this reason.
+    /// It is accepted but has no effect, for this reason.
     const fn unused(self, why: &'static str, about: &'static str) -> BrokerKey {
         self.becomes(Fate::Notice(why), about)
     }
 
-    /// Any value but the default stops the start, for this reason.
+    /// Any value but the default fails startup, for this reason.
     const fn refused(self, why: &'static str, about: &'static str) -> BrokerKey {
         self.becomes(Fate::Refused(why), about)
     }
@@ -87,7 +87,7 @@ impl Row {
     }
 }
 
-/// Defines one function a type, called like it, that begins a row.
+/// Defines a function for each type, named after it, that begins a row.
 macro_rules! types {
     ($($function:ident $kind:ident),*) => {$(
         const fn $function(name: &'static str, default: Option<&'static str>, rule: Rule, scope: Scope) -> Row {

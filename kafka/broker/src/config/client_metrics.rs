@@ -1,4 +1,5 @@
-//! The configuration keys of a subscription to metrics of clients (KIP-714): which metrics, from which clients, how often.
+//! The config keys of a client metrics subscription (KIP-714): the metrics, the matching clients, and the push
+//! interval.
 
 use super::layers::Values;
 use super::value::{InvalidValue, Kind, Rule, check, words_of};
@@ -12,7 +13,7 @@ pub struct ClientMetricsKey {
     pub kind: Kind,
     /// The default value.
     pub default: &'static str,
-    /// What it means.
+    /// Its documentation.
     pub doc: &'static str,
 }
 
@@ -38,7 +39,7 @@ pub const KEYS: &[ClientMetricsKey] = &[
     },
 ];
 
-/// What a client can be selected by.
+/// The attributes on which a subscription can match clients.
 pub const SELECTORS: [&str; 6] = [
     "client_id",
     "client_instance_id",
@@ -48,13 +49,13 @@ pub const SELECTORS: [&str; 6] = [
     "client_source_port",
 ];
 
-/// Least and largest `interval.ms`.
+/// The minimum and maximum `interval.ms`.
 pub const INTERVAL_MS: (i64, i64) = (100, 3_600_000);
 
-/// Groups in a pattern may be nested so deep.
+/// The maximum nesting depth of groups in a pattern.
 const NESTING_MAX: u32 = 50;
 
-/// A value that is refused, and how: a refusal of Kafka's that is of the request rather than of the configuration.
+/// An invalid value, by the error code that Kafka returns for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// INVALID_CONFIG.
@@ -110,7 +111,8 @@ fn check_match(name: &str, value: &str) -> Result<(), InvalidValue> {
     Ok(())
 }
 
-/// Whether the text is a regular expression. Java's look-around and back references are not: they take unbounded time.
+/// Whether the text is a supported regular expression. Java's look-around and backreferences are not supported, because
+/// they can take unbounded time.
 fn is_pattern(text: &str) -> bool {
     regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(text).is_ok()
 }

@@ -8,16 +8,16 @@ use log_types::Durability;
 /// The `durability` of a topic or a broker, as written in configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DurabilityClass {
-    /// Acknowledged once the device has it.
+    /// Acknowledged after the fsync.
     Fsync,
     /// Acknowledged once written; flushed every `flush.ms`.
     Interval,
-    /// Acknowledged once written; flushed when the system sees fit.
+    /// Acknowledged once written; flushed whenever the operating system chooses.
     None,
 }
 
 impl DurabilityClass {
-    /// The words that the setting takes.
+    /// The valid config values.
     pub const WORDS: &'static [&'static str] = &["fsync", "interval", "none"];
 
     /// Reads one of [`WORDS`](Self::WORDS).
@@ -40,8 +40,8 @@ impl DurabilityClass {
     }
 }
 
-/// What was said about one topic's durability. `explicit_*` are values that someone set, on the topic or on the broker;
-/// Kafka's defaults do not count.
+/// The configs that determine one topic's durability. `explicit_*` are values set on the topic or the broker, and
+/// exclude Kafka's defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wishes {
     /// Internal topics are always flushed.
@@ -56,7 +56,7 @@ pub struct Wishes {
     pub broker: DurabilityClass,
 }
 
-/// The flush interval where `interval` was asked for without a `flush.ms`, in milliseconds.
+/// The flush interval of `interval` if `flush.ms` is not set, in milliseconds.
 pub const DEFAULT_INTERVAL_MS: u64 = 1_000;
 
 /// Decides: internal topics, then the topic's `durability`, then the broker's, which flush settings can only strengthen.

@@ -21,16 +21,16 @@ pub struct GroupKey {
     pub default: &'static str,
     /// The broker key that applies if the group has no override, if there is one.
     pub synonym: Option<&'static str>,
-    /// The broker key with the least value, and its default.
+    /// The broker key for the minimum value, and its default.
     pub least: Bound,
-    /// The broker key with the largest value, and its default.
+    /// The broker key for the maximum value, and its default.
     pub most: Bound,
-    /// What it means.
+    /// Its documentation.
     pub doc: &'static str,
 }
 
 impl GroupKey {
-    /// The value that counts for a group, and where it came from.
+    /// The effective value for a group, and its source.
     pub fn value<'a>(&self, layers: Layers<'a>, overrides: Option<&'a Values>) -> Said<'a> {
         if let Some(value) = overrides.and_then(|values| values.get(self.name)) {
             return (value.into(), Source::Group);
@@ -96,7 +96,7 @@ fn check_rack_tags(value: &str) -> Result<(), InvalidValue> {
     Err(InvalidValue::saying(RACK_TAGS, value, message, "each tag may be listed once"))
 }
 
-/// A member that is expected to heartbeat more rarely than its session lasts would be thrown out all the time.
+/// The heartbeat interval must be shorter than the session timeout, or members would keep expiring.
 const SESSIONS: [(&str, &str); 3] = [
     ("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"),
     ("share.session.timeout.ms", "share.heartbeat.interval.ms"),

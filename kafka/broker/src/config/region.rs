@@ -1,6 +1,6 @@
 //! The cluster-wide settings that hold a region's role and peer.
 
-/// What all keys of regions begin with.
+/// The prefix of all region keys.
 pub const PREFIX: &str = protocol::internal::state::REGION_PREFIX;
 /// The key of the [`RegionRole`].
 pub const ROLE: &str = "region.role";
@@ -14,7 +14,7 @@ pub const PEER_BROKERS: &str = "region.peer.brokers";
 pub(crate) const COPIED_GROUPS: &str = "region.copied.groups";
 /// See [`crate::metadata::region`].
 pub const GENERATION: &str = "region.generation";
-/// What the controller has to tell the operator about the other region.
+/// The controller's message to the operator about a problem with the other region.
 pub const TROUBLE: &str = "region.trouble";
 /// The progress or outcome of a failover's consistent cut.
 pub const CUT: &str = "region.cut";
@@ -22,33 +22,34 @@ pub const CUT: &str = "region.cut";
 pub(crate) const REPLICATE: &str = "region.replicate";
 /// The principals that are exempt from that.
 pub(crate) const LOCAL_PRINCIPALS: &str = "region.local.principals";
-/// The words of [`REPLICATE`].
+/// The valid items of [`REPLICATE`].
 pub(crate) const REPLICATED_KINDS: [&str; 3] = ["acls", "users", "quotas"];
 
-/// The part that a cluster plays.
+/// A cluster's role in cross-region replication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RegionRole {
-    /// It takes records, and knows of no other region.
+    /// It accepts writes, and follows no other region.
     #[default]
     First,
-    /// It copies its peer's topics, and takes no records. A log that has what the peer lacks stands still.
+    /// It replicates its peer's topics, and rejects writes. Replication stops for a log with records that the peer
+    /// lacks.
     Follower,
-    /// The same, but such a log is cut.
+    /// Like `Follower`, but such a log is truncated.
     Cutting,
-    /// A follower that is promoted unless its peer's quorum answers.
+    /// A follower that is promoted unless its peer's quorum responds.
     Promoting,
-    /// It takes records, and has yet to make its peer a follower.
+    /// It accepts writes, and has yet to make its peer a follower.
     Promoted,
-    /// It takes no records and copies none, so that its follower can take its last ones.
+    /// It neither accepts writes nor replicates, so that its follower can catch up.
     Yielding,
 }
 
 impl RegionRole {
-    /// As [`ROLE`] has them.
+    /// The valid values of [`ROLE`].
     pub const WORDS: [&str; 5] = ["follower", "cutting", "promoting", "promoted", "yielding"];
     const NAMED: [RegionRole; 5] = [Self::Follower, Self::Cutting, Self::Promoting, Self::Promoted, Self::Yielding];
 
-    /// By its word.
+    /// Parses a value of [`ROLE`].
     pub fn of(word: Option<&str>) -> RegionRole {
         Self::WORDS
             .iter()
@@ -56,17 +57,17 @@ impl RegionRole {
             .map_or(Self::First, |at| Self::NAMED[at])
     }
 
-    /// Its word; the first region has none.
+    /// Its value of [`ROLE`]; `None` for the default role.
     pub fn word(self) -> Option<&'static str> {
         Self::NAMED.iter().position(|role| *role == self).map(|at| Self::WORDS[at])
     }
 
-    /// Whether it refuses what would change its topics.
+    /// Whether it rejects changes to its topics.
     pub fn is_read_only(self) -> bool {
         self.follows() || self == Self::Yielding
     }
 
-    /// Whether it copies its peer's topics.
+    /// Whether it replicates its peer's topics.
     pub fn follows(self) -> bool {
         matches!(self, Self::Follower | Self::Cutting | Self::Promoting)
     }

@@ -1,4 +1,4 @@
-//! What can have a configuration, with Kafka's numbers (`ConfigResource.Type`).
+//! The config resource types, with Kafka's numbers (`ConfigResource.Type`).
 
 /// A kind of resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -6,11 +6,11 @@
 pub enum ResourceType {
     /// A topic.
     Topic = 2,
-    /// A broker by its number, or what all brokers share, by the empty name.
+    /// A broker, named by its id. The empty name is the cluster-wide default.
     Broker = 4,
     /// The log levels of a broker.
     BrokerLogger = 8,
-    /// A subscription to metrics of clients (KIP-714).
+    /// A client metrics subscription (KIP-714).
     ClientMetrics = 16,
     /// A group (KIP-848, KIP-932, KIP-1071).
     Group = 32,

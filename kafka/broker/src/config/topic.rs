@@ -11,11 +11,11 @@ use super::value::{InvalidValue, Kind, Rule, check};
 /// How the value of a broker key becomes the value of a topic key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// As it is.
+    /// No conversion.
     Same,
-    /// Minutes, to be milliseconds.
+    /// Minutes, converted to milliseconds.
     Minutes,
-    /// Hours, to be milliseconds.
+    /// Hours, converted to milliseconds.
     Hours,
 }
 
@@ -29,7 +29,7 @@ pub struct Synonym {
 }
 
 impl Synonym {
-    /// The broker's value in the topic key's unit. Numbers that would overflow stop at the largest.
+    /// The broker's value in the topic key's unit. The conversion saturates on overflow.
     pub fn convert(&self, value: &str) -> String {
         let factor = match self.unit {
             // As in Kafka, any negative retention of a broker is unlimited. A topic takes only -1.
@@ -61,9 +61,9 @@ pub struct TopicKey {
     pub rule: Rule,
     /// The default value.
     pub default: &'static str,
-    /// Broker keys that supply the value, strongest first.
+    /// The broker keys that supply the value, in order of precedence.
     pub synonyms: &'static [Synonym],
-    /// What it means.
+    /// Its documentation.
     pub doc: &'static str,
 }
 
@@ -72,7 +72,8 @@ pub fn find(name: &str) -> Option<&'static TopicKey> {
     KEYS.iter().chain(SINCE_4_4).chain(SCHEMAS).chain([&INTERNAL_SEGMENT_BYTES]).find(|key| key.name == name)
 }
 
-/// The keys that describe a topic with these overrides: internal keys, those of 4.4 and those about schemas are listed only where they are set.
+/// The keys that DescribeConfigs lists for a topic with these overrides. Internal keys, those of 4.4 and those about
+/// schemas are listed only if they are set.
 pub(crate) fn described(overrides: &Values) -> impl Iterator<Item = &'static TopicKey> {
     let optional = SINCE_4_4.iter().chain(SCHEMAS).chain([&INTERNAL_SEGMENT_BYTES]);
     KEYS.iter().chain(optional.filter(|key| overrides.contains_key(key.name)))

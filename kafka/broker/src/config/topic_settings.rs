@@ -55,7 +55,7 @@ pub enum ThrottledReplicas {
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicSettings {
     pub cleanup_policy: CleanupPolicy,
-    /// `log.cleaner.enable`, which counts for the topics of users only: what groups and producers rely on would fill the disk.
+    /// `log.cleaner.enable`. It applies only to user topics, because uncompacted internal topics would fill the disk.
     pub is_cleaned: bool,
     pub compression_type: CompressionType,
     pub compression_gzip_level: i32,
@@ -91,7 +91,7 @@ pub struct TopicSettings {
     pub segment_jitter_ms: i64,
     pub segment_ms: i64,
     pub unclean_leader_election_enable: bool,
-    /// What the precedence of [`durability::choose`] came to.
+    /// The result of [`durability::choose`].
     pub durability: Durability,
 }
 
@@ -100,8 +100,8 @@ fn is_cleaner_off(statics: &Values) -> bool {
 }
 
 impl TopicSettings {
-    /// Resolves every key for a topic with these overrides. Values were checked when they were accepted; one that does
-    /// not parse all the same (an older version took it) counts as the default.
+    /// Resolves every key for a topic with these overrides. Values were validated when they were set. One that still
+    /// does not parse, because an older version accepted it, falls back to the default.
     pub fn resolve(layers: Layers<'_>, overrides: &Values, internal: bool) -> Self {
         let look = Look { layers, overrides };
         Self {
@@ -175,7 +175,7 @@ impl TopicSettings {
         }
     }
 
-    /// What waits in the active segment cannot be compacted, so a compacted log rolls within its longest lag.
+    /// The active segment cannot be compacted, so a compacted log rolls within `max.compaction.lag.ms`.
     fn roll_ms(&self) -> i64 {
         if self.cleanup_policy.compact { self.segment_ms.min(self.max_compaction_lag_ms) } else { self.segment_ms }
     }

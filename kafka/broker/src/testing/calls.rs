@@ -1,4 +1,4 @@
-//! Requests as a client writes them, and answers in a form that tests compare.
+//! Builds requests as a client would, and decodes responses into values that tests can compare.
 
 use super::world::{Outcome, World};
 use crate::ConnId;
@@ -13,14 +13,14 @@ use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceR
 use protocol::writer::FRAME_LENGTH_BYTES;
 use protocol::{EncodeError, ErrorCode, Reader, Records, Uuid, Writer};
 
-/// A request in the making.
+/// The header fields of a request to build.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// Which API.
     pub key: ApiKey,
     /// Its version.
     pub version: i16,
-    /// The client's name for itself.
+    /// The client id.
     pub client_id: &'static str,
 }
 
@@ -41,7 +41,7 @@ fn in_flight(key: ApiKey, version: i16) -> InFlight {
     InFlight { key, version, correlation_id: 77 }
 }
 
-/// The body of an answer, behind its header.
+/// The body of a response, without its header.
 pub fn body_of(outcome: &Outcome, key: ApiKey, version: i16) -> &[u8] {
     let Outcome::Reply(frame) = outcome else { panic!("{outcome:?}") };
     in_flight(key, version).body(frame).expect("the header is right")
@@ -56,7 +56,7 @@ pub fn records(timestamp_ms: i64, values: &[&str]) -> Vec<u8> {
     builder.build()
 }
 
-/// What Produce said of one partition.
+/// One partition of a Produce response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Produced {
     /// The code.
@@ -65,7 +65,7 @@ pub struct Produced {
     pub base_offset: i64,
     /// The broker's time, or -1.
     pub append_time_ms: i64,
-    /// Records that were wrong.
+    /// The indexes of the rejected records.
     pub bad_records: Vec<i32>,
 }
 
@@ -92,7 +92,7 @@ pub fn produce_frame(version: i16, acks: i16, parts: &[(&str, Uuid, i32, &[u8])]
     Call::new(ApiKey::Produce, version).frame(|writer, version| request.encode(writer, version))
 }
 
-/// What a Produce answer says, part by part.
+/// Decodes a Produce response into one result per partition.
 pub fn produced(outcome: &Outcome, version: i16) -> Vec<Produced> {
     let body = body_of(outcome, ApiKey::Produce, version);
     let response = ProduceResponse::decode(&mut Reader::new(body), version).expect("the answer is right");
@@ -107,14 +107,14 @@ pub fn produced(outcome: &Outcome, version: i16) -> Vec<Produced> {
         .collect()
 }
 
-/// Produces with version 9 and acks=all, by name, and returns the answer.
+/// Produces by topic name with version 9 and acks=all, and returns the results.
 pub fn produce(world: &mut World, conn: ConnId, parts: &[(&str, i32, &[u8])]) -> Vec<Produced> {
     let parts: Vec<_> = parts.iter().map(|(name, index, records)| (*name, Uuid::ZERO, *index, *records)).collect();
     let outcome = world.ask(conn, produce_frame(9, -1, &parts));
     produced(&outcome, 9)
 }
 
-/// What Fetch said of one partition.
+/// One partition of a Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedPart {
     /// The partition.
@@ -138,13 +138,13 @@ pub struct FetchCall {
     pub max_wait_ms: i32,
     /// Bytes to wait for.
     pub min_bytes: i32,
-    /// Bytes of the whole answer.
+    /// The byte limit of the whole response.
     pub max_bytes: i32,
-    /// Bytes of one partition.
+    /// The byte limit of one partition.
     pub partition_bytes: i32,
     /// Session and its epoch.
     pub session: (i32, i32),
-    /// The epoch that the client believes current.
+    /// The client's current leader epoch.
     pub current_epoch: i32,
 }
 
@@ -197,7 +197,7 @@ impl FetchCall {
         self.read(&world.ask(conn, self.frame(parts)))
     }
 
-    /// What the answer says: the code of all, the session's id, and the parts.
+    /// Decodes a Fetch response into its top-level error code, session id and partitions.
     pub fn read(&self, outcome: &Outcome) -> (ErrorCode, i32, Vec<FetchedPart>) {
         let body = body_of(outcome, ApiKey::Fetch, self.version);
         let response = FetchResponse::decode(&mut Reader::new(body), self.version).expect("the answer is right");
@@ -222,7 +222,8 @@ pub fn fetch(world: &mut World, conn: ConnId, parts: &[(&str, i32, i64)]) -> Vec
     FetchCall::default().run(world, conn, &parts).2
 }
 
-/// Asks for offsets: each part is a topic name, a partition and a timestamp; each answer a code, timestamp and offset.
+/// Sends ListOffsets. Each part is a topic name, a partition and a timestamp. Each result is an error code, a timestamp
+/// and an offset.
 pub fn ask_offsets(
     world: &mut World,
     conn: ConnId,

@@ -1,5 +1,5 @@
-//! The parsers of what this crate keeps in logs, and the group coordinator fed with records of any origin, for the fuzz
-//! targets. What the bytes mean is said where the parsers are.
+//! Entry points for the fuzz targets: the parsers of this crate's log records, and a group coordinator that loads
+//! arbitrary records. The parsers' own modules document the formats.
 
 use crate::Now;
 use crate::group::classic::join::JoinRequest;
@@ -11,9 +11,9 @@ use crate::group::{DecodedRecord, GroupCoordinator, GroupSettings, records};
 use protocol::messages::group_metadata_record::GroupMetadataValue;
 use protocol::{DecodeError, Reader, Writer};
 
-/// Milliseconds after which a coordinator has answered whatever it was asked: no timeout of a record is longer than these.
+/// Milliseconds after which a coordinator must have responded to every request. No record can hold a longer timeout.
 const PATIENCE_MS: u64 = 1 << 33;
-/// Steps of virtual time that may be needed for it.
+/// The most steps of virtual time that this may take.
 const STEPS_MAX: usize = 10_000;
 
 /// A record's key and value.
@@ -24,8 +24,8 @@ pub fn subscription(metadata: &[u8]) -> Option<Vec<String>> {
     crate::group::topics_of(metadata)
 }
 
-/// What the coordinator understands of a record of `__consumer_offsets`, written again; `None` where it is another's, or
-/// a group, which is written from a coordinator's state only.
+/// Decodes and re-encodes a record of `__consumer_offsets`. `None` for a record of another type, and for group
+/// metadata, which is encoded only from a coordinator's state.
 pub fn offset_record(key: &[u8], value: Option<&[u8]>) -> Result<Option<KeyValue>, DecodeError> {
     let DecodedRecord::Offset { group, at, committed } = records::decode(key, value)? else { return Ok(None) };
     let record = match committed {
@@ -35,7 +35,7 @@ pub fn offset_record(key: &[u8], value: Option<&[u8]>) -> Result<Option<KeyValue
     Ok(Some((record.key, record.value)))
 }
 
-/// A group's value in the version that is written, from one of any version; `None` where it cannot be.
+/// Re-encodes a group metadata value of any version in the current version; `None` if that is impossible.
 pub fn group_value(value: &[u8]) -> Result<Option<Vec<u8>>, DecodeError> {
     const WRITTEN: i16 = 3;
     let mut reader = Reader::new(value);
@@ -45,12 +45,13 @@ pub fn group_value(value: &[u8]) -> Result<Option<Vec<u8>>, DecodeError> {
     Ok(value.encode(&mut writer, WRITTEN).ok().and_then(|()| writer.into_bytes().ok()))
 }
 
-/// Loads a partition of `__consumer_offsets` from these records, lets a member join every classic group that came of it, and waits
-/// for its answer; groups of the new protocol are described. Panics where the coordinator does, and where somebody is answered twice or never.
+/// Loads a partition of `__consumer_offsets` from these records, joins a member to every resulting classic group, and
+/// waits for the responses. Consumer protocol groups are described. Panics if the coordinator does, or if a request
+/// gets no response or two.
 pub fn load_groups(log: &[(&[u8], Option<&[u8]>)]) {
     let mut scene = Scene::new();
     for (key, value) in log {
-        // What cannot be read is passed over, as a start does.
+        // An unreadable record is skipped, as at startup.
         let _ = scene.coordinator.replay(0, key, *value);
     }
     scene.coordinator.finish_load(scene.now, 0);
@@ -73,7 +74,7 @@ pub fn load_groups(log: &[(&[u8], Option<&[u8]>)]) {
     scene.drain();
 }
 
-/// A coordinator with one partition, its clock, and how often each request was answered.
+/// A coordinator with one partition, its clock, and the number of responses to each request.
 struct Scene {
     coordinator: GroupCoordinator,
     now: Now,
@@ -125,7 +126,7 @@ impl Scene {
         }
     }
 
-    /// Lets time pass until every one of `count` requests is answered, once.
+    /// Advances time until each of `count` requests has exactly one response.
     fn wait(&mut self, count: usize) {
         let end = self.now.mono_ms + PATIENCE_MS;
         for _ in 0..STEPS_MAX {

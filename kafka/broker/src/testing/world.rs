@@ -1,5 +1,5 @@
-//! All shards of one broker, driven together: effects become inputs, in an order that the seed chooses. Between two shards messages
-//! keep their order, as in a mailbox; everything else may overtake everything.
+//! Drives all shards of one broker together. Effects become inputs in an order that the seed chooses. Messages between
+//! two shards stay in order, as in a mailbox, and everything else may be reordered.
 
 use super::chunk::MemoryChunk;
 use super::store::{Memory, Spoiled};
@@ -28,15 +28,15 @@ use std::sync::Arc;
 /// How a request ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The answer, without its length prefix.
+    /// The response, without its length prefix.
     Reply(Vec<u8>),
-    /// No answer is due.
+    /// The request has no response.
     NoReply,
     /// The connection was closed, for this reason.
     Close(String),
 }
 
-/// Something that is under way to a shard.
+/// An input that is in flight to a shard.
 #[derive(Debug)]
 enum Underway {
     Read { ticket: u64, log: LogId, range: ReadRange },
@@ -50,17 +50,17 @@ enum Underway {
 pub struct World {
     /// The shards.
     pub brokers: Vec<Broker<Memory>>,
-    /// What time it is.
+    /// The current time.
     pub now: Now,
     /// Whether [`World::run`] flushes by itself.
     pub flushes: bool,
     /// How often broker configuration changed for others than the broker.
     pub reconfigured: usize,
-    /// The levels that our loggers were given last.
+    /// The most recently applied log levels.
     pub loggers: Loggers,
-    /// What connections were told.
+    /// The control commands that were sent to connections.
     pub controls: Vec<(ConnId, crate::Control)>,
-    /// What is durable of the metadata log.
+    /// The durable part of the metadata log.
     pub metadata: FoundMetadata,
     /// Its appends since, and whether a flush waits for [`World::flush`].
     unflushed: (Vec<u8>, bool),
@@ -125,7 +125,7 @@ impl World {
         self.disk = (0..shards).map(|_| VecDeque::new()).collect();
     }
 
-    /// Makes a topic and waits until all shards have it.
+    /// Creates a topic and waits until all shards have it.
     pub fn topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Uuid {
         let id = Uuid(u128::from(self.draw()).to_be_bytes());
         let mut records = vec![record::topic(name, id)];
@@ -184,7 +184,7 @@ impl World {
         self.brokers[shard].handle_input(Input::Closed { conn }, self.now);
     }
 
-    /// Sends a request frame and returns its place on the connection. Nothing else happens yet.
+    /// Sends a request frame and returns its sequence number on the connection. It does not run the shards.
     pub fn send(&mut self, conn: ConnId, frame: Vec<u8>) -> u64 {
         let (shard, next) = self.conns.get_mut(&conn).expect("the connection is open");
         let shard = *shard;
@@ -225,7 +225,7 @@ impl World {
         self.run();
     }
 
-    /// Goes on until nothing is under way.
+    /// Runs until nothing is in flight.
     pub fn run(&mut self) {
         loop {
             while self.step() {}
@@ -236,7 +236,7 @@ impl World {
         }
     }
 
-    /// Goes on until a request has ended, and no further.
+    /// Runs only until this request has completed.
     pub fn run_until_answered(&mut self, conn: ConnId, seq: u64) {
         while self.outcome(conn, seq).is_none() {
             if !self.step() {
@@ -250,7 +250,7 @@ impl World {
         self.unflushed.1 || self.brokers.iter().any(|broker| broker.store().is_dirty())
     }
 
-    /// Makes everything durable that was appended; the shards hear of it in [`World::run`].
+    /// Makes all appends durable. The shards are notified in [`World::run`].
     pub fn flush(&mut self) {
         if std::mem::take(&mut self.unflushed.1) {
             self.metadata.log.append(&mut self.unflushed.0);
@@ -284,7 +284,7 @@ impl World {
         self.run();
     }
 
-    /// Loses power: what was not durable is gone, and the shards, as many as `shards` now, start from what storage has.
+    /// Simulates a power loss: discards what was not durable, and restarts from storage with `shards` shards.
     pub fn restart(&mut self, shards: u16) {
         self.reboot(shards);
         self.publish();
@@ -340,7 +340,7 @@ impl World {
         }
     }
 
-    /// Does one thing that is under way, chosen by the seed. False when there is nothing.
+    /// Delivers one pending input, chosen by the seed. Returns false if there is none.
     fn step(&mut self) -> bool {
         for shard in 0..self.brokers.len() {
             self.drain(shard);
@@ -404,7 +404,7 @@ impl World {
         shard
     }
 
-    /// Takes what a shard wants done.
+    /// Collects a shard's effects.
     fn drain(&mut self, shard: usize) {
         while let Some(effect) = self.brokers[shard].poll_shard_effect() {
             match effect {

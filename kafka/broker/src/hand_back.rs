@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! control batch    SnapshotHeader · KRaftVersion and Voters, where the voters are in the log
-//! batches          features · fenced broker · topics, partitions, configs · producer ids · records that only Kafka uses
+//! batches          features · fenced broker · topics, partitions, configs · producer ids · Kafka-only records
 //! control batch    SnapshotFooter
 //! ```
 //! Kafka starts from the snapshot with the highest epoch, and discards a log that ends in an older one

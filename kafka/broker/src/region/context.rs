@@ -42,7 +42,7 @@ impl<P> Context<'_, P> {
         }
     }
 
-    /// Says what is wrong where every broker can tell it, and in the log.
+    /// Logs a problem, and stores it in the metadata so that every broker can report it.
     pub(super) fn note_trouble(&mut self, text: Option<String>) {
         if self.image.region_value(TROUBLE) != text.as_deref() {
             self.change_region(self.image.region_role(), |plan| {

@@ -174,7 +174,7 @@ impl Region {
         }
     }
 
-    /// Makes the region that this one has followed its follower. Whether that has worked, the next look shows.
+    /// Makes this region's former primary its follower. The next poll shows whether that succeeded.
     fn depose_peer(&mut self, cx: &mut Context<'_>) {
         let own = cx.image.broker_addresses();
 

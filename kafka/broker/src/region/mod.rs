@@ -1,7 +1,7 @@
-//! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [fetchers](crate::fetcher)
-//! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`], the settings of
-//! [`clients`], the status [`report`], and a failover's consistent [`cut`].
-//! The bucket of a [backup](crate::backup) counts as one more follower.
+//! Cross-region replication. Each shard of a follower region polls its peer's metadata (a *look*) to find the partition
+//! leaders, and [fetchers](crate::fetcher) replicate from them. The active controller does the rest: roles ([`lead`],
+//! [`promotion`]), [`topics`], group [`offsets`], the settings of [`clients`], the status [`report`], and a failover's
+//! consistent [`cut`]. The bucket of a [backup](crate::backup) counts as one more follower.
 
 pub(crate) mod baseline;
 pub(crate) mod catalog;
@@ -36,32 +36,33 @@ use raft::Address;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Milliseconds between two looks at the peer, at least; each partition adds half a millisecond.
+/// The minimum interval between two polls of the peer's metadata, in milliseconds. Each partition adds half a
+/// millisecond.
 const LOOK_MS: u64 = 1_000;
-/// The same after a failure, or after a fetch has met another leader.
+/// The interval after a failure, or after a fetch has found that a leader changed.
 const LOOK_AGAIN_MS: u64 = 100;
-/// The same while the peer is there and refuses, which it writes into its log each time.
+/// The interval while the peer rejects the requests, because it logs each rejection.
 const LOOK_REFUSED_MS: u64 = 5_000;
 /// How long a reported connection failure stands before another may replace it.
 const FAULT_MS: u64 = 15_000;
 /// The timeout for the peer's response, in milliseconds.
 const CALL_MS: u64 = 5_000;
-/// Metadata names the ids of topics from this version on.
+/// The first Metadata version with topic ids.
 const IDS_SINCE: i16 = 12;
 /// Addresses of the peer that are stored in the metadata.
 const STORED_BROKERS_MAX: usize = 32;
 
-/// What a call for the region is about.
+/// Identifies the purpose of a request that the region link has sent.
 #[derive(Debug)]
 pub(crate) enum RegionCall {
-    /// At that address.
+    /// A poll of the peer's metadata at this address.
     Look(Address),
     /// With the [`Duties::run`] that made it.
     Duty(u64, Duty),
     Report,
 }
 
-/// What the rest of the shard has to know.
+/// An event for the rest of the shard.
 #[derive(Debug)]
 pub(crate) enum RegionEvent {
     /// Any partition may have to be fetched from another of the peer's brokers.
@@ -70,7 +71,7 @@ pub(crate) enum RegionEvent {
     PeerResponded(Option<u64>),
 }
 
-/// What a call of the active controller is about.
+/// Identifies the purpose of a request that the active controller has sent.
 #[derive(Debug)]
 pub(crate) enum Duty {
     /// The peer's own settings and those of these topics, by the cluster id that it had.
@@ -145,7 +146,7 @@ pub(crate) struct Region {
     /// When the last look ended, and the next one is due; never while one is under way.
     looked_ms: u64,
     due_ms: u64,
-    /// Which of the peer's addresses is asked.
+    /// Selects the peer's address to poll next.
     turn: usize,
     /// The addresses at which a different cluster responds.
     strangers: Vec<Address>,
@@ -227,14 +228,14 @@ impl Peer {
 }
 
 impl Region {
-    /// A fetch has failed in a way that the peer's metadata may explain.
+    /// Schedules a metadata refresh, after a fetch error that stale metadata may have caused.
     pub(crate) fn schedule_refresh(&mut self) {
         if self.due_ms != u64::MAX && self.due_ms > self.looked_ms + LOOK_AGAIN_MS {
             (self.due_ms, self.turn) = (self.looked_ms + LOOK_AGAIN_MS, self.turn + 1);
         }
     }
 
-    /// All that the peer is known to be reached at, each once.
+    /// All known addresses of the peer, without duplicates.
     fn addresses(&self, image: &MetadataImage) -> Vec<Address> {
         let mut all: Vec<Address> = self.peer.iter().flat_map(|peer| peer.brokers.values()).cloned().collect();
         let named = image.region_value(PEER).and_then(region::parse_peers).unwrap_or_default();

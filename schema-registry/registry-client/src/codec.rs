@@ -8,9 +8,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The cache is emptied when it has this many entries, or this much schema text.
+/// The cache is emptied when it has this many entries, or this much memory.
 const CACHED_MAX: usize = 4096;
-const CACHED_BYTES_MAX: usize = 16 << 20;
+const CACHED_BYTES_MAX: usize = 64 << 20;
 /// How long a failed lookup is remembered, so that a topic of such records does not cost a request each.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(5);
 /// Binary keys can look like ever new ids. After this many misses within [`FAILURE_LIFETIME`], further ids are not looked up.
@@ -100,7 +100,8 @@ impl Codec {
         }
 
         match self.fetch(subject, id) {
-            Ok((schema, bytes)) => {
+            Ok(schema) => {
+                let bytes = schema.prepare_decoding();
                 if self.cache.len() == CACHED_MAX || self.cached_bytes + bytes > CACHED_BYTES_MAX {
                     self.cache.clear();
                     self.cached_bytes = 0;
@@ -128,14 +129,14 @@ impl Codec {
         self.failures.get(key).or_else(outage).cloned().or_else(|| (self.failures.len() >= MISSES_MAX).then(too_many))
     }
 
-    fn fetch(&self, subject: &str, id: SchemaId) -> Result<(Schema, usize), Error> {
+    fn fetch(&self, subject: &str, id: SchemaId) -> Result<Schema, Error> {
         // With a record name strategy, the schema is under another subject than the topic's.
         let (definition, subject) = match self.client.definition(id, Some(subject)) {
             Err(error) if error.is_not_found() => (self.client.definition(id, None)?, ""),
             result => (result?, subject),
         };
         let holder = if definition.references.is_empty() { None } else { self.holder(id, subject)? };
-        self.client.parse(&definition.under(holder.as_deref().unwrap_or(subject)), Strictness::Stored)
+        Ok(self.client.parse(&definition.under(holder.as_deref().unwrap_or(subject)), Strictness::Stored)?.0)
     }
 
     /// A subject or context that has the schema, if the registry names one. A lookup can succeed in another context than that of

@@ -7,6 +7,7 @@
 
 pub mod document;
 pub mod limits;
+pub mod memory;
 pub mod wire;
 
 mod avro;
@@ -132,6 +133,19 @@ impl Schema {
             Parsed::Avro(_) => Format::Avro,
             Parsed::Protobuf(_) => Format::Protobuf,
             Parsed::Json(_) => Format::Json,
+        }
+    }
+
+    /// The heap memory that it holds. [`Schema::decode`] and [`Schema::encode`] can add more, which is not counted.
+    pub fn heap_bytes(&self) -> usize {
+        each_format!(self, it => memory::HeapSize::heap_bytes(it))
+    }
+
+    /// Prepares it for [`Schema::decode`], and returns the heap memory that it then holds.
+    pub fn prepare_decoding(&self) -> usize {
+        match &self.0 {
+            Parsed::Protobuf(it) => self.heap_bytes() + it.linked_bytes(),
+            Parsed::Avro(_) | Parsed::Json(_) => self.heap_bytes(),
         }
     }
 

@@ -7,6 +7,7 @@ mod defaults;
 mod encode;
 mod jackson;
 mod logical;
+mod memory;
 mod model;
 mod names;
 mod parse;

@@ -6,6 +6,7 @@
 mod compare;
 mod graph;
 mod keywords;
+mod memory;
 mod resolve;
 mod validate;
 

@@ -5,6 +5,7 @@ mod check;
 mod compatibility;
 mod cost;
 mod dialect;
+mod files;
 mod parse;
 mod payload;
 mod print;
@@ -15,13 +16,24 @@ mod tests;
 
 pub use raw::decode_raw;
 
+use crate::memory::HeapSize;
 use crate::{DecodeError, Dependency, EncodeError, Incompatibility, ParseError, Strictness, Style};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use files::Files;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
+use std::sync::OnceLock;
 
-/// A file that is linked with its imports.
+/// A file with its imports. The linked form is large, so a comparison links them again, and drops the result.
 #[derive(Debug)]
-pub(crate) struct Schema(FileDescriptor);
+pub(crate) struct Schema {
+    files: Files,
+    canonical: String,
+    normalized: String,
+    encoded: Vec<u8>,
+    record_names: Vec<String>,
+    /// Kept from the first payload on. A registry never has one.
+    linked: OnceLock<FileDescriptor>,
+}
 
 impl Schema {
     pub(crate) fn parse(
@@ -29,7 +41,14 @@ impl Schema {
         dependencies: &[Dependency<'_>],
         strictness: Strictness,
     ) -> Result<Schema, ParseError> {
-        let schema = Schema(parse::link(text, dependencies, strictness).map_err(ParseError)?);
+        let schema = parse::link(text, dependencies, strictness).map_err(ParseError).map(|(file, files)| Schema {
+            files,
+            canonical: print::file(&file, print::Form::Canonical),
+            normalized: print::file(&file, print::Form::Normalized),
+            encoded: file.encode_to_vec(),
+            record_names: messages(&file).iter().map(|it| it.full_name().to_owned()).collect(),
+            linked: OnceLock::new(),
+        })?;
         // The canonical form is what a registry stores, and it can exceed a limit that the text did not.
         if strictness == Strictness::New {
             let canonical = schema.canonical();
@@ -41,31 +60,46 @@ impl Schema {
     }
 
     pub(crate) fn canonical(&self) -> String {
-        print::file(&self.0, print::Form::Canonical)
+        self.canonical.clone()
     }
 
     pub(crate) fn normalized(&self) -> String {
-        print::file(&self.0, print::Form::Normalized)
+        self.normalized.clone()
     }
 
     pub(crate) fn serialized(&self) -> String {
-        BASE64_STANDARD.encode(self.0.encode_to_vec())
+        BASE64_STANDARD.encode(&self.encoded)
     }
 
     pub(crate) fn record_names(&self) -> Vec<String> {
-        messages(&self.0).iter().map(|it| it.full_name().to_owned()).collect()
+        self.record_names.clone()
     }
 
     pub(crate) fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
-        compatibility::compare(&self.0, &writer.0)
+        compatibility::compare(&self.files.link(), &writer.files.link())
     }
 
     pub(crate) fn decode(&self, payload: &[u8], style: Style) -> Result<String, DecodeError> {
-        payload::decode(&self.0, payload, style).map_err(DecodeError)
+        payload::decode(self.linked(), payload, style).map_err(DecodeError)
     }
 
     pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, EncodeError> {
-        payload::encode(&self.0, json, message).map_err(EncodeError)
+        payload::encode(self.linked(), json, message).map_err(EncodeError)
+    }
+
+    pub(crate) fn linked_bytes(&self) -> usize {
+        self.files.linked_bytes(self.linked().parent_pool())
+    }
+
+    fn linked(&self) -> &FileDescriptor {
+        self.linked.get_or_init(|| self.files.link())
+    }
+}
+
+impl HeapSize for Schema {
+    fn heap_bytes(&self) -> usize {
+        let forms = self.canonical.heap_bytes() + self.normalized.heap_bytes() + self.encoded.heap_bytes();
+        forms + self.files.heap_bytes() + self.record_names.heap_bytes()
     }
 }
 

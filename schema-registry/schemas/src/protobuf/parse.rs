@@ -1,5 +1,6 @@
 //! Parses `.proto` text or a Base64 descriptor, and links it with its dependencies and the built-in files. Nothing is read from disk.
 
+use super::files::Files;
 use super::{builtin, check, dialect, print, raw};
 use crate::limits::{DEPTH_MAX, REFERENCE_DEPTH_MAX, TOTAL_BYTES_MAX};
 use crate::{Dependency, Strictness};
@@ -10,21 +11,23 @@ use prost_types::FileDescriptorProto;
 use protox::file::{File, FileResolver, GoogleFileResolver};
 
 /// The file name of the schema itself, as other registries have it in a serialized descriptor.
-const ROOT: &str = "default";
+pub(super) const ROOT: &str = "default";
 /// The nesting of brackets. The parts of a dotted name also nest an option's value, and the total must stay within `DEPTH_MAX`.
 pub(super) const NESTING_MAX: usize = DEPTH_MAX / 3;
 /// Built-in files extend a chain of references by this much.
 const BUILTIN_DEPTH: usize = 4;
 /// The length of a comment or a string that the lexer can take in any alphabet.
 const UNESCAPED_BYTES_MAX: usize = 256;
+/// `protox` 0.10 has no grammar for editions, and `prost-reflect` 0.16 does not resolve the features that decide a field's encoding.
 const EDITIONS: &str = "Protobuf editions are not supported; use syntax = \"proto3\" or \"proto2\"";
 
 pub(super) fn link(
     text: &str,
     dependencies: &[Dependency<'_>],
     strictness: Strictness,
-) -> Result<FileDescriptor, String> {
+) -> Result<(FileDescriptor, Files), String> {
     let mut linker = Linker {
+        files: Files::default(),
         pool: DescriptorPool::new(),
         dependencies,
         strictness,
@@ -34,11 +37,13 @@ pub(super) fn link(
         printed_bytes: 0,
     };
     linker.add(ROOT, text)?;
-    linker.pool.get_file_by_name(ROOT).ok_or_else(|| "the schema was not linked".to_owned())
+    Ok((linker.pool.get_file_by_name(ROOT).ok_or("the schema was not linked")?, linker.files))
 }
 
 struct Linker<'a> {
     pool: DescriptorPool,
+    /// The files of `pool`.
+    files: Files,
     dependencies: &'a [Dependency<'a>],
     /// The chain of files whose imports are being linked.
     importers: Vec<String>,
@@ -89,7 +94,7 @@ impl Linker<'_> {
             dialect::drop_undeclared_options(&mut file, &self.extensions);
         }
         self.extensions.add(&file)?;
-        self.pool.add_file_descriptor_proto(file).map_err(|error| link_error(&error, &written))
+        self.pool.add_file_descriptor_proto(self.files.push(&file)?).map_err(|error| link_error(&error, &written))
     }
 
     /// A descriptor can hold what text cannot. Going through text guarantees that the canonical form parses.
@@ -143,7 +148,9 @@ impl Linker<'_> {
         if let Ok(file) = GoogleFileResolver::new().open_file(path) {
             let file = FileDescriptorProto { source_code_info: None, ..file.into() };
             self.add_imports(&file)?;
-            return self.pool.add_file_descriptor_proto(file).map_err(|error| error.to_string());
+            self.pool.add_file_descriptor_proto(self.files.push(&file)?).map_err(|error| error.to_string())?;
+            self.files.share_last();
+            return Ok(());
         }
         if let Some(dependency) = self.dependencies.iter().find(|it| it.name == path) {
             return self.add(path, dependency.text);
@@ -152,7 +159,9 @@ impl Linker<'_> {
         self.add_text(
             path,
             &text.ok_or_else(|| format!("the import \"{path}\" is not found; add a reference with that name"))?,
-        )
+        )?;
+        self.files.share_last();
+        Ok(())
     }
 }
 
@@ -198,7 +207,7 @@ fn located(error: &str) -> String {
 fn prepare_text(text: &str) -> Result<String, (usize, String)> {
     let mut prepared = String::with_capacity(text.len());
     let bytes = text.as_bytes();
-    let (mut at, mut depth, mut dots, mut is_first) = (0, 0_usize, 0, true);
+    let (mut at, mut open, mut dots, mut is_first) = (0, Vec::new(), 0, true);
     while let Some(&byte) = bytes.get(at) {
         let rest = &bytes[at..];
         let past = |end: &[u8], from: usize| {
@@ -218,14 +227,20 @@ fn prepare_text(text: &str) -> Result<String, (usize, String)> {
             _ if std::mem::take(&mut is_first) && rest.starts_with(b"edition") => {
                 return Err((at, EDITIONS.to_owned()));
             }
-            [b'{' | b'[' | b'<', ..] => (depth, dots) = (depth + 1, 0),
-            [b'}' | b']' | b'>', ..] => depth = depth.saturating_sub(1),
+            [b'{' | b'[' | b'<', ..] => {
+                open.push(byte);
+                dots = 0;
+            }
+            // The parser skips any token in an option's value, so a stray bracket there must not close a message.
+            [b'}' | b']' | b'>', ..] => {
+                _ = open.pop_if(|last| matches!((*last, byte), (b'{', b'}') | (b'[', b']') | (b'<', b'>')));
+            }
             [b'.', ..] => dots += 1,
             [b';' | b'=' | b',' | b':', ..] => dots = 0,
             _ => {}
         }
         // A fully qualified name has a package before its nested messages.
-        if depth > NESTING_MAX || dots > DEPTH_MAX / 2 {
+        if open.len() > NESTING_MAX || dots > DEPTH_MAX / 2 {
             return Err((at, format!("it nests deeper than {NESTING_MAX} levels")));
         }
         // Short tokens stay as they are, so that errors after them have the right column.

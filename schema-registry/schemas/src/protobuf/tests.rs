@@ -62,6 +62,12 @@ fn a_reference_can_be_a_descriptor() {
 }
 
 #[test]
+fn a_stray_bracket_in_an_option_does_not_hide_nesting() {
+    let text = "message M { option (o) = { > }; ".repeat(40) + &"}".repeat(40);
+    assert!(Schema::parse(&text, &[], Strictness::Stored).unwrap_err().0.contains("nests deeper"));
+}
+
+#[test]
 fn errors_say_what_and_where() {
     for (text, expected) in [
         ("// x\nedition = \"2023\";", "line 2, column 1: Protobuf editions"),

@@ -1,0 +1,17 @@
+//! The memory of a parsed schema. A field that owns memory must be counted here, except the validator of payloads.
+
+use super::Schema;
+use super::graph::Node;
+use crate::memory::HeapSize;
+
+impl HeapSize for Schema {
+    fn heap_bytes(&self) -> usize {
+        self.document.heap_bytes() + self.graph.nodes.heap_bytes()
+    }
+}
+
+impl HeapSize for Node {
+    fn heap_bytes(&self) -> usize {
+        self.constraints.heap_bytes() + self.single.heap_bytes() + self.lists.heap_bytes() + self.maps.heap_bytes()
+    }
+}

@@ -54,6 +54,7 @@ const UNSAFE_LIVES_IN: &[&str] = &[
     "engine/src/shard/",
     "engine/tests/",
     "kafka/protocol/tests/",
+    "schema-registry/registry/src/tests/counting.rs",
     "testing/skips/src/probes.rs",
     "node/src/sys.rs",
     "node/tests/",

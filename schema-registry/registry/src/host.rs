@@ -38,11 +38,19 @@ pub trait Host: Send + Sync + 'static {
     /// The leader epoch of `_schemas` in the metadata that [`Host::history`] comes from. It must not block.
     fn leader_epoch(&self) -> Option<i32>;
 
-    /// Whether [`Host::publish`] is needed, because some topic validates. Building the first table parses every schema.
-    fn validates(&self) -> bool;
+    /// The limit on the memory of schemas, in bytes. At it, new versions are refused. It must not change.
+    fn memory_bytes_max(&self) -> usize {
+        usize::MAX
+    }
+
+    /// Whether [`Host::publish`] is needed. Each table is a copy, and the first parses every schema, so a node uses
+    /// [`Registry::subscribe`](crate::Registry::subscribe) instead.
+    fn validates(&self) -> bool {
+        false
+    }
 
     /// Replaces the table for broker-side validation. Calls do not overlap, and the newest table comes last.
-    fn publish(&self, table: Arc<Table>);
+    fn publish(&self, _table: Arc<Table>) {}
 }
 
 /// What a request presented.

@@ -21,6 +21,16 @@ pub(crate) fn object<'a>(pairs: impl IntoIterator<Item = (&'a str, Json)>) -> Js
     Json::Object(members(pairs))
 }
 
+/// The text of an array. It holds one item at a time, since a value takes several times the memory of its text.
+pub(crate) fn print_array<E>(items: impl Iterator<Item = Result<Json, E>>) -> Result<String, E> {
+    let mut text = "[".to_owned();
+    for (index, item) in items.enumerate() {
+        text += if index == 0 { "" } else { "," };
+        text += &item?.to_string();
+    }
+    Ok(text + "]")
+}
+
 /// Parses a document that must be an object.
 pub(crate) fn parse_object(bytes: &[u8]) -> Result<Members, String> {
     match Json::parse(std::str::from_utf8(bytes).map_err(|error| error.to_string())?)? {

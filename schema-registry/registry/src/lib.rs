@@ -4,15 +4,18 @@
 //! [`Registry`] to its callers. The crate is internal to Ringlog, and its interface can change in any release.
 
 mod candidate;
+mod cow_map;
 mod decide;
 mod error;
 mod host;
 mod http;
 mod ids;
+mod index;
 mod json;
 mod kafka;
 mod limits;
 mod log;
+mod memory;
 mod parser;
 mod read;
 mod record;
@@ -31,6 +34,8 @@ mod tests;
 
 pub use self::host::{ANONYMOUS, Caller, Credentials, Host, Permission, ReadOnly};
 pub use self::http::CONNECTIONS_MAX;
+pub use self::index::Index;
+pub use self::memory::MEMORY_SETTING;
 pub use self::registry::Registry;
 pub use self::status::{Counters, Status};
 pub use self::table::{Registration, Table};

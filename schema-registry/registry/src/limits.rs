@@ -14,8 +14,8 @@ pub(crate) const SUBJECT_BYTES_MAX: usize = 1024;
 pub(crate) const CONTEXTS_BYTES_MAX: usize = 32 << 10;
 /// The number of threads that parse or compare schemas at once.
 pub(crate) const PARSES_MAX: usize = 2;
-/// The text of the schemas in each of the parse cache's two generations.
-pub(crate) const CACHE_BYTES_MAX: usize = 4 << 20;
+/// The memory of the cache of parsed schemas, unless the node's limit leaves less.
+pub(crate) const CACHE_BYTES_MAX: usize = 16 << 20;
 /// The number of ids that are skipped after a possible loss of records. It must exceed the number of ids that were lost.
 pub(crate) const ID_BLOCK: i32 = 100_000;
 /// How long a write is repeated after conflicts, unknown outcomes and failed catch-ups.

@@ -1,20 +1,20 @@
 //! Parsing schemas with their references, within bounds on memory and concurrency.
 
 use crate::error::{Error, Result};
-use crate::limits::{CACHE_BYTES_MAX, PARSES_MAX};
+use crate::limits::PARSES_MAX;
 use crate::record::{Content, Reference, Version};
 use crate::state::State;
 use crate::{lock, subject};
 use schemas::limits::{DEPENDENCIES_MAX, REFERENCE_DEPTH_MAX, TOTAL_BYTES_MAX};
+use schemas::memory::{HeapSize, arc_bytes, block_bytes};
 use schemas::{Dependency, Format, Incompatibility, Policy, Schema, Strictness};
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 
-/// What a cached schema costs apart from its text.
-const ENTRY_BYTES: usize = 512;
+/// An entry's slot in a hash map that has just grown.
+const SLOT_BYTES: usize = 3 * size_of::<(Key, Entry)>();
 
 /// A memo of parse results. It never changes an outcome, so the functions that use it remain pure.
-#[derive(Default)]
 pub(crate) struct Parser {
     cache: Mutex<Cache>,
     running: Mutex<usize>,
@@ -31,12 +31,24 @@ pub(crate) struct Parsed {
 /// Everything that a parse depends on: the format, whether the schema is new, its text, and its dependencies' names and texts.
 type Key = (Format, bool, Vec<String>);
 
-/// When the young generation is full, it replaces the old one. A hit in the old one moves the entry back.
+/// Each generation has half of the memory. When the young one is full, it replaces the old one. A hit in the old one moves the entry back.
 #[derive(Default)]
 struct Cache {
-    young: HashMap<Key, Arc<Parsed>>,
-    young_bytes: usize,
-    old: HashMap<Key, Arc<Parsed>>,
+    young: Generation,
+    old: Generation,
+    generation_bytes_max: usize,
+}
+
+#[derive(Default)]
+struct Generation {
+    entries: HashMap<Key, Entry>,
+    bytes: usize,
+}
+
+struct Entry {
+    parsed: Arc<Parsed>,
+    /// With its key.
+    bytes: usize,
 }
 
 /// The right to parse or compare, until it is dropped.
@@ -50,6 +62,16 @@ struct Walk<'a> {
 }
 
 impl Parser {
+    pub(crate) fn new(cache_bytes_max: usize) -> Parser {
+        let cache = Cache { generation_bytes_max: cache_bytes_max / 2, ..Cache::default() };
+        Parser { cache: Mutex::new(cache), running: Mutex::new(0), finished: Condvar::new() }
+    }
+
+    pub(crate) fn cached_bytes(&self) -> usize {
+        let cache = lock(&self.cache);
+        cache.young.bytes + cache.old.bytes
+    }
+
     pub(crate) fn parse(
         &self,
         state: &State,
@@ -75,7 +97,8 @@ impl Parser {
         let schema = Schema::parse(format, &content.text, &walk.dependencies, strictness);
         let schema = schema.map_err(Error::invalid_schema)?;
         let parsed = Arc::new(Parsed { canonical: schema.canonical(), schema, normalized: OnceLock::new() });
-        lock(&self.cache).insert(key, parsed.clone());
+        let entry = Entry { bytes: SLOT_BYTES + key.2.heap_bytes() + parsed.bytes(), parsed: parsed.clone() };
+        lock(&self.cache).insert(key, entry);
         Ok(parsed)
     }
 
@@ -107,6 +130,12 @@ impl Drop for Permit<'_> {
 }
 
 impl Parsed {
+    /// Its memory, with room for the forms that are printed on first use.
+    fn bytes(&self) -> usize {
+        let printed = self.canonical.heap_bytes() + block_bytes(2 * self.canonical.len());
+        arc_bytes::<Parsed>() + self.schema.heap_bytes() + printed
+    }
+
     pub(crate) fn normalized(&self) -> &str {
         self.normalized.get_or_init(|| self.schema.normalized())
     }
@@ -114,18 +143,24 @@ impl Parsed {
 
 impl Cache {
     fn find(&mut self, key: &Key) -> Option<Arc<Parsed>> {
-        if let Some((key, parsed)) = self.old.remove_entry(key) {
-            self.insert(key, parsed);
+        if let Some((key, entry)) = self.old.entries.remove_entry(key) {
+            self.old.bytes -= entry.bytes;
+            self.insert(key, entry);
         }
-        self.young.get(key).cloned()
+        self.young.entries.get(key).map(|it| it.parsed.clone())
     }
 
-    fn insert(&mut self, key: Key, parsed: Arc<Parsed>) {
-        if self.young_bytes >= CACHE_BYTES_MAX {
-            (self.old, self.young_bytes) = (std::mem::take(&mut self.young), 0);
+    /// A schema that is larger than a generation is parsed for every use.
+    fn insert(&mut self, key: Key, entry: Entry) {
+        if entry.bytes > self.generation_bytes_max {
+            return;
         }
-        self.young_bytes += ENTRY_BYTES + key.2.iter().map(String::len).sum::<usize>();
-        self.young.insert(key, parsed);
+        if self.young.bytes + entry.bytes > self.generation_bytes_max {
+            self.old = std::mem::take(&mut self.young);
+        }
+        self.young.bytes += entry.bytes;
+        // Two threads can parse one schema at once.
+        self.young.bytes -= self.young.entries.insert(key, entry).map_or(0, |it| it.bytes);
     }
 }
 

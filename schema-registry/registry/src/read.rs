@@ -24,7 +24,7 @@ pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
             let is_latest = |it: &Version| view.state.latest(&it.subject).is_some_and(|last| last.number == it.number);
             let selected =
                 listed(view).filter(|it| view.shows(it) && (!view.query.flag("latestOnly") || is_latest(it)));
-            Json::Array(view.query.page(selected).map(|it| view.describe(it)).collect::<Result<_>>()?)
+            return crate::json::print_array(view.query.page(selected).map(|it| view.describe(it)));
         }
 
         Read::Schema(id, shape) => return schema(view, *id, context_of(view, *id), *shape),

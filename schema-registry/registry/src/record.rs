@@ -88,7 +88,7 @@ pub(crate) struct Version {
     pub(crate) keys: Vec<Vec<u8>>,
     /// The fields that have no meaning here. A rewrite keeps them.
     pub(crate) unknown: Members,
-    /// Filled for the first validation table.
+    /// Filled when validation needs it. It has at least the name that the subject is derived from.
     pub(crate) record_names: OnceLock<Arc<[String]>>,
 }
 
@@ -139,7 +139,8 @@ impl Content {
             Some(list) => list.as_array().and_then(|list| list.iter().map(Reference::parse).collect()),
             None => Some(Vec::new()),
         };
-        let references = references.ok_or("`references` must list objects with `name`, `subject` and `version`")?;
+        let mut references = references.ok_or("`references` must list objects with `name`, `subject` and `version`")?;
+        references.shrink_to_fit();
 
         let mut nested = |name: &str| match take(members, name) {
             Some(value) if value.as_object().is_none() => Err(format!("`{name}` must be an object")),

@@ -10,7 +10,7 @@ use crate::state::State;
 use crate::store::Store;
 use crate::view::{Action, View};
 use crate::write::{self, Writer};
-use crate::{Caller, Counters, Host, Permission, Status, candidate, decide, lock, read};
+use crate::{Caller, Counters, Host, Permission, Status, candidate, decide, lock, memory, read};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Once};
@@ -70,7 +70,7 @@ impl Registry {
         self.store.host.allows(caller, Permission::DescribeTopic(crate::subject::topic(subject)))
     }
 
-    /// Blocks until every acknowledged change is applied, and published if [`Host::validates`]. Concurrent callers share the work.
+    /// Blocks until every acknowledged change is applied, and [published](Registry::subscribe). Concurrent callers share the work.
     pub fn catch_up(&self) -> Result<(), String> {
         self.store.catch_up().map(drop)
     }
@@ -113,6 +113,11 @@ impl Registry {
         }
     }
 
+    /// The memory of the stored and the parsed schemas, which [`Host::memory_bytes_max`] limits. Does no I/O.
+    pub fn memory_bytes(&self) -> usize {
+        self.store.snapshot().state.bytes() + self.store.parser.cached_bytes()
+    }
+
     pub(crate) fn execute(&self, caller: &Caller, request: &Request) -> Result<String> {
         let query = &request.query;
         match &request.route {
@@ -128,7 +133,13 @@ impl Registry {
                 self.with_view(&replica.state, caller, query, |view| read::respond(view, route))
             }
             Route::Write(route) => {
-                let decide = |state: &State| self.with_view(state, caller, query, |view| decide::decide(view, route));
+                let decide = |state: &State| {
+                    let decision = self.with_view(state, caller, query, |view| decide::decide(view, route))?;
+                    if matches!(route, Write::Register(..)) && !decision.records.is_empty() {
+                        memory::require_room(state, self.store.host.memory_bytes_max())?;
+                    }
+                    Ok(decision)
+                };
                 let decision = self.writer.write(&self.store, &decide)?;
                 if !decision.records.is_empty() {
                     tracing::info!(principal = ?caller.principal, peer = %caller.peer, "schema registry: {}", decision.summary);
@@ -209,7 +220,7 @@ impl Registry {
                 let (pause, is_due) = match poller.await_change(offset) {
                     Ok(Some(false)) if has_topic => continue,
                     Ok(None) if !has_topic => (FOLLOW_PAUSE, false),
-                    // The pause bounds the rate of catch-ups and of new validation tables.
+                    // The pause bounds the rate of catch-ups and of new indexes for validation.
                     Ok(_) => (BACKOFF_STEP, true),
                     Err(_) => (FOLLOW_PAUSE, true),
                 };

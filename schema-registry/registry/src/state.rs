@@ -1,9 +1,10 @@
 //! The state that the records of `_schemas` add up to. Applying a record parses no schema, and does no I/O.
 
+use crate::cow_map::CowMap;
 use crate::ids::Mark;
 use crate::json::{Json, Members, find};
 use crate::record::{Entry, Kind, Version};
-use crate::subject;
+use crate::{memory, subject};
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
@@ -11,18 +12,28 @@ use std::sync::Arc;
 type Versions = Vec<Arc<Version>>;
 
 /// Every subject, id and setting. The indexes hold exactly the versions of `subjects`, and no collection in them is empty.
+///
+/// A clone shares almost all of its memory, except the lists of subjects and of settings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct State {
-    pub(crate) subjects: BTreeMap<Arc<str>, BTreeMap<i32, Arc<Version>>>,
+    pub(crate) subjects: BTreeMap<Arc<str>, Arc<BTreeMap<i32, Arc<Version>>>>,
+    pub(crate) ids: Ids,
+    /// The versions that reference a subject's version.
+    referrers: CowMap<(String, i32), Versions>,
+    settings: BTreeMap<Kind, HashMap<String, Arc<Setting>>>,
+    pub(crate) mark: Mark,
+    /// The sum of what `memory` charges for the subjects, versions, targets of references, and settings.
+    bytes: usize,
+}
+
+/// The versions by what a record can name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ids {
     /// The versions with an id, in all contexts, in the order in which they got it. If another registry has given the id to two
     /// schemas, the first counts, as in Confluent. The other is not dropped, because Karapace can spell one schema in two ways.
-    ids: HashMap<i32, Versions>,
+    pub(crate) numbers: CowMap<i32, Versions>,
     /// The versions with a GUID or digest.
-    guids: HashMap<[u8; 16], Versions>,
-    /// The versions that reference a subject's version.
-    referrers: HashMap<(String, i32), Versions>,
-    settings: BTreeMap<Kind, HashMap<String, Setting>>,
-    pub(crate) mark: Mark,
+    pub(crate) guids: CowMap<[u8; 16], Versions>,
 }
 
 /// A config or a mode.
@@ -58,12 +69,17 @@ impl State {
                     self.remove(&old.subject, old.number);
                 }
             }
-            Entry::Setting { kind, scope, value: Some(value) } => {
-                let setting = self.settings.entry(kind).or_default().entry(scope).or_default();
-                setting.value = value;
-                remember(&mut setting.keys, key);
+            Entry::Setting { kind, scope, value } => {
+                let settings = self.settings.entry(kind).or_default();
+                let old = settings.remove(&scope);
+                self.bytes -= old.as_ref().map_or(0, |it| memory::of_setting(&scope, it));
+                if let Some(value) = value {
+                    let mut setting = Setting { value, keys: old.map(|it| it.keys.clone()).unwrap_or_default() };
+                    remember(&mut setting.keys, key);
+                    self.bytes += memory::of_setting(&scope, &setting);
+                    settings.insert(scope, Arc::new(setting));
+                }
             }
-            Entry::Setting { kind, scope, value: None } => _ = self.settings.entry(kind).or_default().remove(&scope),
             Entry::Mark(mark) => self.mark.merge(mark),
             Entry::Other => {}
         }
@@ -72,12 +88,12 @@ impl State {
 
     /// Every version, by subject and number.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Version>> {
-        self.subjects.values().flat_map(BTreeMap::values)
+        self.subjects.values().flat_map(|it| it.values())
     }
 
     /// A subject's versions in ascending order, including the soft-deleted ones.
     pub(crate) fn versions<'a>(&'a self, subject: &str) -> impl DoubleEndedIterator<Item = &'a Arc<Version>> + use<'a> {
-        self.subjects.get(subject).into_iter().flat_map(BTreeMap::values)
+        self.subjects.get(subject).into_iter().flat_map(|it| it.values())
     }
 
     pub(crate) fn version(&self, subject: &str, number: i32) -> Option<&Arc<Version>> {
@@ -89,11 +105,11 @@ impl State {
     }
 
     pub(crate) fn with_id(&self, id: i32) -> &[Arc<Version>] {
-        self.ids.get(&id).map(Vec::as_slice).unwrap_or_default()
+        self.ids.numbers.get(&id).map(Vec::as_slice).unwrap_or_default()
     }
 
     pub(crate) fn with_guid(&self, guid: [u8; 16]) -> &[Arc<Version>] {
-        self.guids.get(&guid).map(Vec::as_slice).unwrap_or_default()
+        self.ids.guids.get(&guid).map(Vec::as_slice).unwrap_or_default()
     }
 
     pub(crate) fn referrers(&self, version: &Version) -> &[Arc<Version>] {
@@ -101,12 +117,17 @@ impl State {
     }
 
     pub(crate) fn id_count(&self) -> usize {
-        self.ids.len()
+        self.ids.numbers.len()
+    }
+
+    /// Its memory.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The setting of exactly this scope: a subject, a context, or the empty one for the global setting.
     pub(crate) fn setting(&self, kind: Kind, scope: &str) -> Option<&Setting> {
-        self.settings.get(&kind)?.get(scope)
+        self.settings.get(&kind)?.get(scope).map(Arc::as_ref)
     }
 
     /// A field of the scope's own setting, or else of its context's, or else of the global one.
@@ -140,7 +161,7 @@ impl State {
         let place = self.with_id(id).iter().position(|it| it.subject == version.subject && it.number == version.number);
         self.remove(&version.subject, version.number);
         self.insert(version);
-        if let Some((versions, place)) = self.ids.get_mut(&id).zip(place) {
+        if let Some((versions, place)) = self.ids.numbers.bucket_mut(&id).get_mut(&id).zip(place) {
             versions[place..].rotate_right(1);
         }
     }
@@ -148,29 +169,39 @@ impl State {
     fn insert(&mut self, version: Version) {
         let version = Arc::new(version);
         self.mark.raise(version.context(), version.id);
-        self.ids.entry(version.id).or_default().push(version.clone());
+        self.bytes += memory::of_version(&version);
+        list(&mut self.ids.numbers, version.id, &version);
         for guid in guids(&version) {
-            self.guids.entry(guid).or_default().push(version.clone());
+            list(&mut self.ids.guids, guid, &version);
         }
         for target in targets(&version) {
-            self.referrers.entry(target).or_default().push(version.clone());
+            self.bytes += self.referrers.get(&target).map_or(memory::of_target(&target.0), |_| 0);
+            list(&mut self.referrers, target, &version);
         }
-        self.subjects.entry(version.subject.clone()).or_default().insert(version.number, version.clone());
+        let versions = self.subjects.entry(version.subject.clone()).or_insert_with(|| {
+            self.bytes += memory::of_subject(&version.subject);
+            Arc::default()
+        });
+        Arc::make_mut(versions).insert(version.number, version);
     }
 
     fn remove(&mut self, subject: &str, number: i32) -> Option<Arc<Version>> {
-        let versions = self.subjects.get_mut(subject)?;
+        let versions = Arc::make_mut(self.subjects.get_mut(subject)?);
         let version = versions.remove(&number)?;
+        self.bytes -= memory::of_version(&version);
         if versions.is_empty() {
             self.subjects.remove(subject);
+            self.bytes -= memory::of_subject(subject);
         }
 
-        unlist(&mut self.ids, &version.id, &version);
+        unlist(&mut self.ids.numbers, &version.id, &version);
         for guid in guids(&version) {
-            unlist(&mut self.guids, &guid, &version);
+            unlist(&mut self.ids.guids, &guid, &version);
         }
         for target in targets(&version) {
-            unlist(&mut self.referrers, &target, &version);
+            if unlist(&mut self.referrers, &target, &version) {
+                self.bytes -= memory::of_target(&target.0);
+            }
         }
         Some(version)
     }
@@ -184,12 +215,17 @@ fn targets(version: &Version) -> impl Iterator<Item = (String, i32)> {
     version.content.references.iter().map(|it| (subject::qualify(version.context(), &it.subject), it.version))
 }
 
-fn unlist<K: Eq + Hash>(index: &mut HashMap<K, Versions>, key: &K, version: &Arc<Version>) {
-    let Some(versions) = index.get_mut(key) else { return };
+fn list<K: Clone + Eq + Hash>(index: &mut CowMap<K, Versions>, key: K, version: &Arc<Version>) {
+    // Most lists never get a second entry.
+    index.bucket_mut(&key).entry(key).or_insert_with(|| Vec::with_capacity(1)).push(version.clone());
+}
+
+/// Returns whether that removed the key.
+fn unlist<K: Clone + Eq + Hash>(index: &mut CowMap<K, Versions>, key: &K, version: &Arc<Version>) -> bool {
+    let bucket = index.bucket_mut(key);
+    let Some(versions) = bucket.get_mut(key) else { return false };
     versions.retain(|it| !Arc::ptr_eq(it, version));
-    if versions.is_empty() {
-        index.remove(key);
-    }
+    versions.is_empty() && bucket.remove(key).is_some()
 }
 
 fn remember(keys: &mut Vec<Vec<u8>>, key: &[u8]) {

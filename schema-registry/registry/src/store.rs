@@ -1,13 +1,13 @@
-//! This node's copy of `_schemas`: catching up, reloading, and publishing the validation table. Writes are in `write`.
+//! This node's copy of `_schemas`: catching up, reloading, and publishing the index for validation. Writes are in `write`.
 
 use crate::error::{self, Error};
+use crate::index::Subscriber;
 use crate::limits::STATE_AGE_MAX;
 use crate::log::{End, Log};
 use crate::parser::Parser;
 use crate::state::State;
-use crate::{Host, Registration, Table, lock};
+use crate::{Host, Table, lock, memory};
 use client::conditional::Leader;
-use schemas::wire::SchemaId;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -59,6 +59,7 @@ pub(crate) struct Origin {
 pub(crate) struct Session {
     pub(crate) log: Box<dyn Log>,
     caught_up_at: Instant,
+    subscriber: Option<Subscriber>,
     is_published: bool,
 }
 
@@ -68,10 +69,10 @@ pub(crate) type Read = (i64, Vec<u8>, Option<Vec<u8>>);
 impl Store {
     pub(crate) fn new(host: Arc<dyn Host>, log: Box<dyn Log>, lease: Duration) -> Store {
         Store {
+            parser: Parser::new(memory::cache_bytes_max(host.memory_bytes_max())),
             host,
-            parser: Parser::default(),
             current: RwLock::default(),
-            session: Mutex::new(Session { log, caught_up_at: Instant::now(), is_published: false }),
+            session: Mutex::new(Session { log, caught_up_at: Instant::now(), subscriber: None, is_published: false }),
             started: AtomicU64::new(0),
             error: Mutex::new(None),
             lease,
@@ -126,10 +127,13 @@ impl Store {
         }
 
         let replica = self.snapshot();
-        if !session.is_published && self.host.validates() {
-            self.host.publish(Arc::new(self.table(&replica.state)));
-            session.is_published = true;
+        match &session.subscriber {
+            _ if session.is_published => {}
+            Some(subscriber) => subscriber.publish(&replica.state),
+            None if self.host.validates() => self.host.publish(Arc::new(Table::of(&replica.state, &self.parser))),
+            None => return Ok(replica),
         }
+        session.is_published = true;
         Ok(replica)
     }
 
@@ -188,20 +192,11 @@ impl Store {
     fn check_history(&self, origin: &Origin) -> Result<(), String> {
         if self.host.history() == origin.history { Ok(()) } else { Err("a failover is in progress".to_owned()) }
     }
+}
 
-    fn table(&self, state: &State) -> Table {
-        let mut table = Table::default();
-        for version in state.all() {
-            let record_names = version.record_names.get_or_init(|| {
-                self.parser.stored(state, version).map(|it| it.schema.record_names()).unwrap_or_default().into()
-            });
-            for id in [SchemaId::Id(version.id), SchemaId::Guid(version.guid)] {
-                let registration =
-                    Registration { subject: version.subject.clone(), record_names: record_names.clone() };
-                table.schemas.entry(id).or_default().push(registration);
-            }
-        }
-        table
+impl Session {
+    pub(crate) fn subscribe(&mut self, subscriber: Subscriber) {
+        (self.subscriber, self.is_published) = (Some(subscriber), false);
     }
 }
 

@@ -1,5 +1,7 @@
-//! The immutable table that shards validate records against. It holds no schema text.
+//! The table of [`Host::publish`](crate::Host::publish), which release 0.4 made public. A node uses [`Index`](crate::Index) instead.
 
+use crate::parser::Parser;
+use crate::state::State;
 use schemas::wire::SchemaId;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,4 +21,21 @@ pub struct Registration {
     pub subject: Arc<str>,
     /// The names that the record name strategies can use. Empty if the schema does not parse.
     pub record_names: Arc<[String]>,
+}
+
+impl Table {
+    pub(crate) fn of(state: &State, parser: &Parser) -> Table {
+        let mut table = Table::default();
+        for version in state.all() {
+            let record_names = version.record_names.get_or_init(|| {
+                parser.stored(state, version).map(|it| it.schema.record_names()).unwrap_or_default().into()
+            });
+            for id in [SchemaId::Id(version.id), SchemaId::Guid(version.guid)] {
+                let registration =
+                    Registration { subject: version.subject.clone(), record_names: record_names.clone() };
+                table.schemas.entry(id).or_default().push(registration);
+            }
+        }
+        table
+    }
 }

@@ -1,6 +1,8 @@
 //! Registries on an in-memory topic that can lose responses, delay appends, compact and lose its tail.
 
 mod api;
+mod counting;
+mod memory;
 mod port;
 mod simulation;
 mod topic;
@@ -50,6 +52,7 @@ struct World {
     faults: Vec<Fault>,
     in_flight: Vec<(i64, Vec<Record>)>,
     table: Arc<Table>,
+    memory_bytes_max: Option<usize>,
 }
 
 /// The host and the log of every node.
@@ -222,6 +225,10 @@ impl Host for Cluster {
         let mut world = self.world();
         let unseen = std::mem::take(&mut world.unseen_losses);
         Some(world.losses - unseen)
+    }
+
+    fn memory_bytes_max(&self) -> usize {
+        self.world().memory_bytes_max.unwrap_or(usize::MAX)
     }
 
     fn validates(&self) -> bool {

@@ -1,0 +1,70 @@
+//! What the state's entries are charged, and the limit on their sum. A stored record always loads, so only registrations are refused.
+
+use crate::error::{Code, Result};
+use crate::limits::CACHE_BYTES_MAX;
+use crate::record::{Content, Reference, Version};
+use crate::state::{Setting, State};
+use schemas::memory::{HeapSize, arc_bytes, block_bytes};
+
+/// The broker setting with the limit.
+pub const MEMORY_SETTING: &str = "schema.registry.bytes.max";
+
+/// A subject's share of the B-tree of subjects, and the root of the B-tree of its versions.
+const SUBJECT_BYTES: usize = 48 + 48 + 160;
+/// A version's share of its subject's B-tree, and its entries by id and by digest.
+const VERSION_BYTES: usize = 32 + 72 + 88;
+/// An entry of a hash map, for a GUID that is not the digest, a reference's target or a setting.
+const ENTRY_BYTES: usize = 96;
+
+/// Refuses a new version if the state has reached `bytes_max`, less the room of the parser's cache.
+pub(crate) fn require_room(state: &State, bytes_max: usize) -> Result<()> {
+    if state.bytes() + cache_bytes_max(bytes_max) < bytes_max {
+        return Ok(());
+    }
+    Err(Code::NotPermitted.with(format!(
+        "The registry's memory of {bytes_max} bytes is used up. Delete unused subjects permanently, or raise {MEMORY_SETTING} \
+         and restart the broker."
+    )))
+}
+
+/// The share of the parser's cache in a limit of `bytes_max`.
+pub(crate) fn cache_bytes_max(bytes_max: usize) -> usize {
+    CACHE_BYTES_MAX.min(bytes_max / 8)
+}
+
+/// A subject without its versions.
+pub(crate) fn of_subject(name: &str) -> usize {
+    SUBJECT_BYTES + name_bytes(name)
+}
+
+/// It depends only on what never changes, so a version's removal returns what its insertion was charged.
+pub(crate) fn of_version(version: &Version) -> usize {
+    let own = arc_bytes::<Version>() + version.keys.heap_bytes() + version.unknown.heap_bytes();
+    let guid = if version.guid == version.digest { 0 } else { ENTRY_BYTES };
+    own + VERSION_BYTES + guid + name_bytes(&version.subject) + of_content(&version.content)
+}
+
+/// The entry of a version that others reference. Each of them is charged for its own place in it.
+pub(crate) fn of_target(subject: &str) -> usize {
+    ENTRY_BYTES + name_bytes(subject)
+}
+
+pub(crate) fn of_setting(scope: &str, setting: &Setting) -> usize {
+    ENTRY_BYTES + arc_bytes::<Setting>() + name_bytes(scope) + setting.value.heap_bytes() + setting.keys.heap_bytes()
+}
+
+fn of_content(content: &Content) -> usize {
+    let texts = arc_bytes::<Content>() + content.format.heap_bytes() + content.text.heap_bytes();
+    texts + content.references.heap_bytes() + content.metadata.heap_bytes() + content.rule_set.heap_bytes()
+}
+
+fn name_bytes(name: &str) -> usize {
+    block_bytes(2 * size_of::<usize>() + name.len())
+}
+
+impl HeapSize for Reference {
+    /// With its place in the list of its target's referrers, which can have twice the capacity that it needs.
+    fn heap_bytes(&self) -> usize {
+        self.name.heap_bytes() + self.subject.heap_bytes() + 2 * size_of::<usize>()
+    }
+}

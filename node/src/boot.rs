@@ -16,7 +16,7 @@ pub use crate::compat::in_boot::*;
 pub(crate) use mounts::AUTO_FORMAT;
 
 use crate::banner::Banner;
-use crate::budget::{ShardBudget, TaskLimit};
+use crate::budget::{ShardBudget, TaskLimit, without_registry};
 use crate::cache_memory::{self, CachePolicy};
 use crate::cluster::standalone;
 use crate::config::listeners::Listener;
@@ -124,8 +124,10 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let signals = Signals::block().map_err(system("block signals"))?;
     let (machine, tasks) = (Machine::probe(), TaskLimit(machine::tasks_max()));
     let tasks = if bucket.is_some() { tasks.without_tiering() } else { tasks };
-    let shard_count = plan::shard_count(args.shards, &machine, tasks);
-    warn_if_too_many_shards(shard_count, &machine);
+    let for_shards =
+        Machine { memory_bytes: without_registry(&config.statics, machine.memory_bytes), ..machine.clone() };
+    let shard_count = plan::shard_count(args.shards, &for_shards, tasks);
+    warn_if_too_many_shards(shard_count, &for_shards);
     let journal_dirs =
         journal_dirs::check(&config.statics, &config.data_dirs).map_err(system("use log.journal.dirs"))?;
 
@@ -156,9 +158,10 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
         tracing::warn!("{warning}");
     }
 
-    let (budget, remote) = start_tiering(bucket, &paths[0], shard_count, &machine).map_err(system("start a thread"))?;
+    let (budget, remote) =
+        start_tiering(bucket, &paths[0], shard_count, &for_shards).map_err(system("start a thread"))?;
     let sizing = settings::Sizing { shards: shard_count, budget };
-    let mut settings = settings::for_shards(sizing, &config, &machine, &identity, &choice, &dirs, &sockets)?;
+    let mut settings = settings::for_shards(sizing, &config, &for_shards, &identity, &choice, &dirs, &sockets)?;
     let environment = Environment::of_start(args);
     Arc::make_mut(&mut settings.broker).security.first_users.extend(environment.initial_users(&config));
     settings.live.zookeeper.clone_from(&zookeeper);

@@ -1,7 +1,7 @@
 //! Divides the memory, threads and file descriptors of the process: how many shards fit, what each may hold in network
 //! and log buffers, and how many connections leave enough descriptors for files.
 
-use broker::config::CleanerSettings;
+use broker::config::{CleanerSettings, Values};
 use broker::internal::MemoryLimit;
 use broker::internal::per_ip_default;
 use engine::internal::DiskThreads;
@@ -129,6 +129,24 @@ const CLIENT_MEMORY_DIVISORS: [(MemoryLimit, u64); 6] = [
 /// The defaults of the limits on the memory that clients can claim, as static settings.
 pub(crate) fn client_memory_defaults(memory_bytes: u64, shards: usize) -> [(String, String); 6] {
     CLIENT_MEMORY_DIVISORS.map(|(limit, divisor)| limit.host_default(usable_bytes(memory_bytes, shards) / divisor))
+}
+
+/// The most that the schema registry's limit defaults to, in bytes.
+const REGISTRY_DEFAULT_MAX: u64 = 512 << 20;
+
+/// The limit on the memory of the schema registry and of validation. A node with 1 GiB has room for 300,000 small schemas.
+pub(crate) fn registry_bytes(statics: &Values, memory_bytes: u64) -> u64 {
+    // The setting was validated at startup.
+    let configured = statics.get(registry::MEMORY_SETTING).and_then(|value| value.trim().parse().ok());
+    configured.unwrap_or((memory_bytes / 5 * 2).min(REGISTRY_DEFAULT_MAX))
+}
+
+/// The memory that the shards' buffers and the client limits are derived from. A node that serves the schema registry, or
+/// that has a limit for it, first sets that limit aside, up to half of its memory.
+pub(crate) fn without_registry(statics: &Values, memory_bytes: u64) -> u64 {
+    let is_set = |key: &str| statics.get(key).is_some_and(|value| !value.trim().is_empty());
+    let has_registry = is_set(broker::internal::SCHEMA_REGISTRY_LISTENER) || is_set(registry::MEMORY_SETTING);
+    memory_bytes - if has_registry { registry_bytes(statics, memory_bytes).min(memory_bytes / 2) } else { 0 }
 }
 
 /// Threads besides those of shards and disks: the main thread, signals, logging, metrics and the console's connections.
@@ -294,6 +312,23 @@ mod tests {
             assert_eq!(remote, RemoteBudget { upload_bytes: remote_mib << 20, cache_bytes: remote_mib << 20 });
             assert_eq!(local.unwritten_bytes + remote.upload_bytes, whole.unwritten_bytes);
             assert_eq!(local.tail_bytes + remote.cache_bytes, whole.tail_bytes);
+        }
+    }
+
+    #[test]
+    fn the_schema_registry_takes_its_memory_before_the_rest_is_divided() {
+        let listener = ("schema.registry.listener", "127.0.0.1:8081");
+        for (setting, memory_mib, registry_mib, rest_mib) in [
+            (("schema.registry.listener", ""), 1024, 409, 1024),
+            (listener, 1024, 409, 614),
+            (listener, 4096, 512, 3584),
+            (("schema.registry.bytes.max", "1048576"), 1024, 1, 1023),
+            (("schema.registry.bytes.max", "2147483648"), 1024, 2048, 512),
+        ] {
+            let (statics, memory) =
+                (Values::from_iter([(setting.0.to_owned(), setting.1.to_owned())]), memory_mib << 20);
+            let shares = (registry_bytes(&statics, memory) >> 20, without_registry(&statics, memory) >> 20);
+            assert_eq!(shares, (registry_mib, rest_mib), "{setting:?}, {memory_mib} MiB");
         }
     }
 

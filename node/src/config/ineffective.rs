@@ -58,6 +58,7 @@ const BROKER_ONLY_PREFIXES: &[&str] = &[
     "admin.listener",
     "admin.schema.",
     "admin.token",
+    "schema.registry.bytes.",
     "schema.registry.listener",
     "broker.rack",
     "fetch.max.bytes",

@@ -5,16 +5,18 @@ use broker::internal::{SchemaFeed, SchemaTable, SchemaWriteBlock};
 use broker::metadata::MetadataImage;
 use http_server::Rejection;
 use protocol::batch::SchemaRef;
-use registry::{Caller, Credentials, Host, Permission, ReadOnly, Table};
+use registry::{Caller, Credentials, Host, Index, Permission, ReadOnly, Registry};
 use schemas::wire::SchemaId;
 use security::acl::{CLUSTER, Operation, Requester, Resource, Verdict};
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 
 pub(super) struct NodeHost {
     pub(super) logins: Logins,
+    pub(super) memory_bytes_max: usize,
     /// Set once the shards serve.
     pub(super) shards: OnceLock<Shards>,
+    subscription: Once,
 }
 
 pub(super) struct Shards {
@@ -23,8 +25,18 @@ pub(super) struct Shards {
 }
 
 impl NodeHost {
-    pub(super) fn new(logins: Logins) -> NodeHost {
-        NodeHost { logins, shards: OnceLock::new() }
+    pub(super) fn new(logins: Logins, memory_bytes_max: usize) -> NodeHost {
+        NodeHost { logins, memory_bytes_max, shards: OnceLock::new(), subscription: Once::new() }
+    }
+
+    /// Has the registry give the shards every new index to validate against, unless it already does. It starts a thread.
+    pub(super) fn subscribe(self: &Arc<Self>, registry: &Arc<Registry>) {
+        let host = Arc::clone(self);
+        let publish = move |index: Index| {
+            let table: Arc<dyn SchemaTable> = Arc::new(Published(index));
+            host.feeds().iter().for_each(|feed| feed.publish(Arc::clone(&table)));
+        };
+        self.subscription.call_once(|| registry.subscribe(publish));
     }
 
     pub(super) fn feeds(&self) -> &[Arc<SchemaFeed>] {
@@ -95,24 +107,26 @@ impl Host for NodeHost {
         self.image()?.schema_leader_epoch()
     }
 
-    fn validates(&self) -> bool {
-        self.image().is_some_and(|image| image.validates_schemas())
-    }
-
-    fn publish(&self, table: Arc<Table>) {
-        let table: Arc<dyn SchemaTable> = Arc::new(Published(table));
-        self.feeds().iter().for_each(|feed| feed.publish(Arc::clone(&table)));
+    fn memory_bytes_max(&self) -> usize {
+        self.memory_bytes_max
     }
 }
 
-struct Published(Arc<Table>);
+struct Published(Index);
 
 impl SchemaTable for Published {
     fn any_subject(&self, schema: SchemaRef, accepts: &dyn Fn(&str, &[String]) -> bool) -> bool {
-        let id = match schema {
-            SchemaRef::Id(id) => SchemaId::Id(id),
-            SchemaRef::Guid(guid) => SchemaId::Guid(guid),
-        };
-        self.0.schemas.get(&id).is_some_and(|all| all.iter().any(|it| accepts(&it.subject, &it.record_names)))
+        self.0.any_subject(schema_id(schema), accepts)
+    }
+
+    fn resolve_record_names(&self, schema: SchemaRef) -> bool {
+        self.0.resolve_record_names(schema_id(schema))
+    }
+}
+
+fn schema_id(schema: SchemaRef) -> SchemaId {
+    match schema {
+        SchemaRef::Id(id) => SchemaId::Id(id),
+        SchemaRef::Guid(guid) => SchemaId::Guid(guid),
     }
 }

@@ -8,7 +8,8 @@ mod logins;
 
 use crate::config::Config;
 use crate::config::console::{REGISTRY_URL, REGISTRY_USER_INFO};
-use crate::sys;
+use crate::machine::Machine;
+use crate::{budget, sys};
 use broker::internal::SchemaFeed;
 use console::exposition::Exposition;
 use console::exposition::Kind::{Counter, Gauge};
@@ -38,10 +39,11 @@ pub(crate) struct SchemaRegistry {
 }
 
 impl SchemaRegistry {
-    /// Does no I/O and starts no thread.
+    /// Does not read `_schemas`, and starts no thread.
     pub(crate) fn new(config: &Config, logins: Logins) -> Arc<SchemaRegistry> {
         let text = |key: &str| config.statics.get(key).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
-        let host = Arc::new(NodeHost::new(logins));
+        let bytes_max = budget::registry_bytes(&config.statics, Machine::probe().memory_bytes);
+        let host = Arc::new(NodeHost::new(logins, usize::try_from(bytes_max).unwrap_or(usize::MAX)));
         Arc::new(SchemaRegistry {
             registry: Registry::new(Arc::clone(&host) as Arc<dyn registry::Host>),
             host,
@@ -53,8 +55,10 @@ impl SchemaRegistry {
 
     /// Serves the REST API on a new thread. Producers wait for it, so its priority is not lowered as the console's is.
     pub(crate) fn serve(&self, listener: Listener) -> io::Result<()> {
-        let registry = Arc::clone(&self.registry);
+        let (registry, host) = (Arc::clone(&self.registry), Arc::clone(&self.host));
         sys::spawn_without_signals("registry", move || {
+            // The shards then know the loaded ids even if `_schemas` is unavailable when their first record arrives.
+            host.subscribe(&registry);
             if let Err(error) = registry.serve(listener) {
                 tracing::error!("the schema registry is unavailable until a restart: {error}");
             }
@@ -80,6 +84,7 @@ impl SchemaRegistry {
                 if let Some(cores) = cores {
                     let _ = sched_setaffinity(Pid::from_raw(0), &cores);
                 }
+                host.subscribe(&registry);
                 catch_up_on_request(&registry, host.feeds(), &requests);
             });
             if let Err(error) = started {
@@ -124,6 +129,10 @@ impl SchemaRegistry {
             .series(&[], status.schemas);
         out.family("ringlog_registry_subjects", Gauge, "Subjects that this node has loaded.")
             .series(&[], status.subjects);
+        out.family("ringlog_registry_memory_bytes", Gauge, "Memory of the stored and the parsed schemas.")
+            .series(&[], self.registry.memory_bytes() as u64);
+        out.family("ringlog_registry_memory_max_bytes", Gauge, "The limit schema.registry.bytes.max.")
+            .series(&[], self.host.memory_bytes_max as u64);
 
         let counters = status.counters;
         let successes = counters.requests.saturating_sub(counters.client_errors + counters.server_errors);

@@ -30,6 +30,19 @@ impl SchemaTable for OneSubject {
     }
 }
 
+/// Every id is registered under `t-value`, and no schema has been parsed.
+struct Unparsed;
+
+impl SchemaTable for Unparsed {
+    fn any_subject(&self, _schema: SchemaRef, accepts: &dyn Fn(&str, &[String]) -> bool) -> bool {
+        accepts("t-value", &[])
+    }
+
+    fn resolve_record_names(&self, _schema: SchemaRef) -> bool {
+        false
+    }
+}
+
 /// One shard with the topic `t`.
 struct Node {
     world: World,
@@ -184,6 +197,30 @@ fn each_strategy_accepts_only_its_subject() {
             let batch = node.batch(Codec::None, &[Some(&[0, 0, 0, 0, 1])], &[]);
             assert_eq!(node.verdict(&batch, subject) == ErrorCode::None, subject == own, "{strategy} {subject}");
         }
+    }
+}
+
+#[test]
+fn a_batch_waits_for_its_record_names_and_is_never_rejected_for_lack_of_them() {
+    let class = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
+    for (is_parsed_in_time, expected) in [(true, ErrorCode::None), (false, ErrorCode::NotEnoughReplicas)] {
+        let mut node = Node::new(&[VALIDATED, ("confluent.value.subject.name.strategy", class)]);
+        node.feed.publish(Arc::new(Unparsed));
+        let batch = node.batch(Codec::None, &[Some(&[0, 0, 0, 0, 1])], &[]);
+        let seq = node.send(&batch, -1, -1);
+        for _ in 0..3 {
+            assert!(node.result(seq).is_none());
+            assert!(node.feed.begin_catch_up());
+            node.feed.end_catch_up(&Ok(()));
+        }
+
+        if is_parsed_in_time {
+            node.feed.publish(Arc::new(OneSubject("shop.Order")));
+        } else {
+            node.world.advance(5000);
+        }
+        assert_eq!(node.result(seq).unwrap().0, expected);
+        assert_eq!(node.feed.rejected_records(), 0);
     }
 }
 

@@ -9,11 +9,16 @@ use protocol::batch::SchemaRef;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// An immutable view of the registry, in which every schema is already resolved.
+/// A snapshot of the registry. No method blocks.
 pub trait SchemaTable: Send + Sync {
     /// Whether `accepts` holds for a subject of this schema, given with the schema's record names. A subject outside the default
     /// context starts with `:.context:`.
     fn any_subject(&self, schema: SchemaRef, accepts: &dyn Fn(&str, &[String]) -> bool) -> bool;
+
+    /// Whether [`any_subject`](Self::any_subject) has this schema's record names. If not, the registry starts to parse the schema.
+    fn resolve_record_names(&self, _schema: SchemaRef) -> bool {
+        true
+    }
 }
 
 /// One shard's link to the registry.

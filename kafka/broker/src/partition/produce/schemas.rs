@@ -5,7 +5,8 @@
 //! Validation checks that each id is registered under the record's subject; it decodes no payload. A client may register a schema on
 //! another node and produce here at once. So a batch with an unknown id is blocked, ahead of the partition's later appends, until the
 //! [registry](super::schema_feed) has caught up. Only then is it rejected. In a *catch-up*, this node's registry reads `_schemas` to its
-//! current end, and publishes a new [`SchemaTable`].
+//! current end, and publishes a new [`SchemaTable`]. The registry parses a schema only when a record name strategy first needs it, and
+//! the batch stays blocked until then.
 //!
 //! Null keys and values pass. Replicated and mirrored batches and transaction markers are not validated. The records that a share group
 //! writes to its dead-letter topic are.
@@ -88,7 +89,7 @@ impl<C> Partition<C> {
             validate_with(records, Depth::Deep, zstd_allowed, rules, producers, now.wall_ms, |bytes, rules| {
                 validate_produce_with_schemas(bytes, rules, |index, schemas| check.visit_record(index, schemas))
             });
-        let SchemaIdCheck { failures, failed_records, has_missing_id, .. } = check;
+        let SchemaIdCheck { failures, failed_records, has_missing_id, lacks_record_names, .. } = check;
 
         // A duplicate is in the log already, so it is acknowledged even if its schema has since been deleted.
         let validation = result.map_err(|error| self.reject_invalid(records, error))?;
@@ -97,9 +98,11 @@ impl<C> Partition<C> {
         }
 
         // A record without an id is invalid at once. An unknown id is invalid only after a successful catch-up.
-        if has_missing_id || catch_up == Some(CatchUp::Succeeded) {
+        let is_caught_up = catch_up == Some(CatchUp::Succeeded);
+        let is_final = is_caught_up && !lacks_record_names;
+        if has_missing_id || is_final {
             feed.count_rejected(failed_records);
-            let is_invalid = |it: &&Failure| it.schema.is_none() || catch_up == Some(CatchUp::Succeeded);
+            let is_invalid = |it: &&Failure| it.schema.is_none() || is_final;
             let errors =
                 Vec::from_iter(failures.iter().filter(is_invalid).map(|it| (it.index, it.describe(&self.name))));
             let message = errors.first().map(|(index, why)| format!("record {index}: {why}"));
@@ -107,9 +110,9 @@ impl<C> Partition<C> {
             return Err(self.reject_invalid(records, error));
         }
 
-        // The first attempt requests a catch-up, and blocks.
-        if catch_up.is_none() {
-            let deadline_ms = now.mono_ms + SCHEMA_CATCH_UP_MS;
+        // The first attempt requests a catch-up, and blocks. While a schema is being parsed, further catch-ups pace the attempts.
+        let deadline_ms = wait.map_or(now.mono_ms + SCHEMA_CATCH_UP_MS, |wait| wait.deadline_ms);
+        if catch_up.is_none() || (is_caught_up && now.mono_ms < deadline_ms) {
             self.schema_wait =
                 Some(Box::new(SchemaWait { reply_to, catch_up_number: feed.request_catch_up(), deadline_ms }));
             return Ok(None);
@@ -119,8 +122,11 @@ impl<C> Partition<C> {
         if let Some(batch) = BatchSequence::peek(records) {
             self.producers.expect_retry(batch.producer_id);
         }
-        let message =
-            "this broker cannot read the schema registry's topic _schemas now, and so cannot validate records";
+        let message = if is_caught_up {
+            "this broker is still parsing the schemas of these records, and so cannot validate them yet"
+        } else {
+            "this broker cannot read the schema registry's topic _schemas now, and so cannot validate records"
+        };
         Err(ProduceError::new(ErrorCode::NotEnoughReplicas, message.to_owned()))
     }
 }
@@ -167,6 +173,8 @@ struct SchemaIdCheck<'a> {
     failed_records: u64,
     /// One of the `failures` has no id.
     has_missing_id: bool,
+    /// A record may have failed only because its schema has not been parsed yet.
+    lacks_record_names: bool,
 }
 
 impl<'a> SchemaIdCheck<'a> {
@@ -185,6 +193,7 @@ impl<'a> SchemaIdCheck<'a> {
             failures: Vec::new(),
             failed_records: 0,
             has_missing_id: false,
+            lacks_record_names: false,
         }
     }
 
@@ -215,7 +224,10 @@ impl<'a> SchemaIdCheck<'a> {
 
     /// Only the registry's default context (a namespace of subjects and ids) counts: an id means another schema in each
     /// context, and a record does not name one.
-    fn is_registered(&self, schema: SchemaRef, strategy: SubjectStrategy, field: &str) -> bool {
+    fn is_registered(&mut self, schema: SchemaRef, strategy: SubjectStrategy, field: &str) -> bool {
+        let Some(table) = self.table else { return false };
+        // Check this first; otherwise names that arrive in between would make a miss look final.
+        let has_names = strategy == SubjectStrategy::Topic || table.resolve_record_names(schema);
         let accepts = |subject: &str, record_names: &[String]| {
             let suffix = subject.strip_prefix(self.topic).and_then(|rest| rest.strip_prefix('-'));
             match strategy {
@@ -224,6 +236,8 @@ impl<'a> SchemaIdCheck<'a> {
                 SubjectStrategy::TopicRecord => record_names.iter().any(|name| Some(name.as_str()) == suffix),
             }
         };
-        self.table.is_some_and(|table| table.any_subject(schema, &accepts))
+        let is_found = table.any_subject(schema, &accepts);
+        self.lacks_record_names |= !is_found && !has_names;
+        is_found
     }
 }

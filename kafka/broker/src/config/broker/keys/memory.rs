@@ -20,6 +20,9 @@ pub(super) const KEYS: &[BrokerKey] = &[
     long("responses.bytes.max", None, Min(1_048_576), Fixed).used(
         "Ringlog only: memory limit for large responses that are built at once, and again for large fetches that wait. The default is 1/8 of the node's usable memory.",
     ),
+    long("schema.registry.bytes.max", None, Min(1_048_576), Fixed).used(
+        "Ringlog only: memory limit for the schema registry and validation. The default is 2/5 of the node's memory, up to 512 MiB.",
+    ),
     long("transaction.state.bytes.max", None, Min(1_048_576), Fixed).used(
         "Ringlog only: memory limit for transactional ids and open transactions. The default is 1/16 of the node's usable memory.",
     ),

@@ -1,4 +1,4 @@
-"""Fills every table that clients can grow to its default limit, in a control group (version 1) of 1 GiB without swap.
+"""Fills every table that clients can grow to its default limit, in a control group of 1 GiB without swap.
 
 usage: .cache/venv/bin/python bench/hosts/memory.py [--entries large small] [--shards 2]
 
@@ -7,14 +7,10 @@ entries, and `small` many small ones. Then 100 connections request the largest r
 loads everything again. The run fails if a load is never refused, or if the kernel kills the broker.
 """
 import argparse
-import contextlib
-import os
-import pathlib
-import re
 import struct
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import rig
 
@@ -31,34 +27,6 @@ LOAD_SECONDS = 600
 SETTINGS = {"group.consumer.session.timeout.ms": 3_600_000, "group.consumer.max.session.timeout.ms": 3_600_000,
             "max.incremental.fetch.session.cache.slots": 1_000_000, "offsets.topic.num.partitions": 8, "transaction.state.log.num.partitions": 8,
             "share.coordinator.state.topic.num.partitions": 8}
-
-
-class MemoryCap:
-    def __init__(self, path: pathlib.Path) -> None:
-        self.path = path
-        self.prefix = ["sh", "-c", f'echo $$ >{path}/cgroup.procs && exec "$@"', "sh"]
-
-    def kills(self) -> int:
-        found = re.search(r"oom_kill (\d+)", (self.path / "memory.oom_control").read_text())
-        assert found
-        return int(found[1])
-
-
-@contextlib.contextmanager
-def memory_cap() -> Iterator[MemoryCap]:
-    path = pathlib.Path(f"/sys/fs/cgroup/memory/ringlog-bench-{os.getpid()}")
-    path.mkdir()
-    try:
-        (path / "memory.limit_in_bytes").write_text(str(LIMIT_BYTES))
-        (path / "memory.swappiness").write_text("0")
-        yield MemoryCap(path)
-    finally:
-        # The kernel lets go of a process a moment after it was reaped.
-        for _attempt in range(100):
-            with contextlib.suppress(OSError):
-                path.rmdir()
-                break
-            time.sleep(0.05)
 
 
 class Run:
@@ -184,7 +152,7 @@ def measure(entries: str, shards: int) -> None:
     # Only the node of a cluster gives sessions to other nodes.
     args = ["--controller", f"127.0.0.1:{servers.free_port()}", "--shards", shards]
     args += [word for key, value in SETTINGS.items() for word in ("--override", f"{key}={value}")]
-    with memory_cap() as cap, rig.directory() as data:
+    with rig.memory_cap(LIMIT_BYTES) as cap, rig.directory() as data:
         try:
             with rig.broker(data, *args, prefix=cap.prefix) as broker:
                 raw.create(broker.address, [(name, count, 1, []) for name, count in (WIDE, NARROW, WRITTEN)], timeout_ms=60_000)

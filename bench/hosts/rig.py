@@ -121,6 +121,43 @@ class DiskCap:
         return f"{os.major(number)}:{os.minor(number)}"
 
 
+class MemoryCap:
+    """A control group of either version that limits memory."""
+
+    def __init__(self) -> None:
+        self.is_v1 = pathlib.Path("/sys/fs/cgroup/memory/memory.limit_in_bytes").exists()
+        self.path = pathlib.Path("/sys/fs/cgroup", "memory" if self.is_v1 else "", f"ringlog-bench-{os.getpid()}")
+        #: Runs the command that follows in the group.
+        self.prefix = ["sh", "-c", f'echo $$ >{self.path}/cgroup.procs && exec "$@"', "sh"]
+
+    def kills(self) -> int:
+        found = re.search(r"oom_kill (\d+)", (self.path / ("memory.oom_control" if self.is_v1 else "memory.events")).read_text())
+        assert found
+        return int(found[1])
+
+
+@contextlib.contextmanager
+def memory_cap(limit_bytes: int) -> Iterator[MemoryCap]:
+    """A group without swap."""
+    cap = MemoryCap()
+    limit, swap = ("memory.limit_in_bytes", "memory.swappiness") if cap.is_v1 else ("memory.max", "memory.swap.max")
+    cap.path.mkdir()
+    try:
+        if not (cap.path / limit).exists():
+            raise RuntimeError(f"the memory controller is off; add it to {cap.path.parent}/cgroup.subtree_control")
+        (cap.path / limit).write_text(str(limit_bytes))
+        if (cap.path / swap).exists():
+            (cap.path / swap).write_text("0")
+        yield cap
+    finally:
+        # The kernel lets go of a process a moment after it was reaped.
+        for _attempt in range(100):
+            with contextlib.suppress(OSError):
+                cap.path.rmdir()
+                break
+            time.sleep(0.05)
+
+
 def status(pid: int, key: str) -> int:
     """A number from /proc/PID/status."""
     found = re.search(rf"^{key}:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)

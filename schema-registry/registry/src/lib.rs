@@ -3,6 +3,7 @@
 //! The pure core is `record`, `state`, `request`, `read` and `decide`. `store` and `write` connect it to the topic through `log`, and
 //! [`Registry`] to its callers. The crate is internal to Ringlog, and its interface can change in any release.
 
+mod access;
 mod candidate;
 mod cow_map;
 mod decide;
@@ -14,6 +15,7 @@ mod index;
 mod json;
 mod kafka;
 mod limits;
+mod list;
 mod log;
 mod memory;
 mod parser;
@@ -26,6 +28,7 @@ mod status;
 mod store;
 mod subject;
 mod table;
+mod version_property;
 mod view;
 mod write;
 

@@ -5,16 +5,19 @@
 
 mod access;
 mod candidate;
+mod cow_map;
 mod decide;
 mod error;
 mod host;
 mod http;
 mod ids;
+mod index;
 mod json;
 mod kafka;
 mod limits;
 mod list;
 mod log;
+mod memory;
 mod parser;
 mod read;
 mod record;
@@ -34,6 +37,8 @@ mod tests;
 
 pub use self::host::{ANONYMOUS, Caller, Credentials, Host, Permission, ReadOnly};
 pub use self::http::CONNECTIONS_MAX;
+pub use self::index::Index;
+pub use self::memory::MEMORY_SETTING;
 pub use self::registry::Registry;
 pub use self::status::{Counters, Status};
 pub use self::table::{Registration, Table};

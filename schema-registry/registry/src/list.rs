@@ -1,7 +1,7 @@
 //! The lists of subjects, versions and schemas, with their filters. A list has only subjects that the caller may read in full.
 
 use crate::error::{Error, Result};
-use crate::json::{Json, number, string};
+use crate::json::{Json, number, print_array, string};
 use crate::record::{Kind, Version};
 use crate::subject;
 use crate::view::View;
@@ -26,7 +26,7 @@ pub(crate) fn versions(view: &View<'_>, subject: &str) -> Result<Json> {
 }
 
 /// Unlike the list of subjects, it covers only the default context unless `subjectPrefix` names another.
-pub(crate) fn schemas(view: &View<'_>) -> Result<Json> {
+pub(crate) fn schemas(view: &View<'_>) -> Result<String> {
     let prefix = view.query.text("subjectPrefix").unwrap_or_default();
     let aliases = if view.query.flag("aliases") { aliases(view, prefix) } else { BTreeMap::new() };
     let names = BTreeSet::from_iter(selected(view, prefix).chain(aliases.keys().map(String::as_str)));
@@ -45,7 +45,7 @@ pub(crate) fn schemas(view: &View<'_>) -> Result<Json> {
         Ok(json)
     };
     let versions = versions.filter(|it| rule_type.is_empty() || has_rule(it, rule_type));
-    view.query.page(versions).map(describe).collect::<Result<_>>().map(Json::Array)
+    print_array(view.query.page(versions).map(describe))
 }
 
 fn selected<'a>(view: &View<'a>, prefix: &str) -> impl Iterator<Item = &'a str> {

@@ -21,7 +21,7 @@ pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
     let json = match read {
         Read::Subjects => list::subjects(view),
         Read::Contexts => names(view, listed(view).map(Version::context).chain([DEFAULT_CONTEXT])),
-        Read::Schemas => list::schemas(view)?,
+        Read::Schemas => return list::schemas(view),
 
         Read::Schema(id, shape) => return schema(view, *id, &context_of(view, *id), *shape),
         Read::SubjectsOf(id) => names(view, uses(view, *id)?.into_iter().map(|it| &*it.subject)),

@@ -2,6 +2,8 @@
 
 mod access;
 mod api;
+mod counting;
+mod memory;
 mod port;
 mod rest;
 mod simulation;
@@ -52,6 +54,7 @@ struct World {
     faults: Vec<Fault>,
     in_flight: Vec<(i64, Vec<Record>)>,
     table: Arc<Table>,
+    memory_bytes_max: Option<usize>,
 }
 
 /// The host and the log of every node.
@@ -228,6 +231,10 @@ impl Host for Cluster {
         let mut world = self.world();
         let unseen = std::mem::take(&mut world.unseen_losses);
         Some(world.losses - unseen)
+    }
+
+    fn memory_bytes_max(&self) -> usize {
+        self.world().memory_bytes_max.unwrap_or(usize::MAX)
     }
 
     fn validates(&self) -> bool {

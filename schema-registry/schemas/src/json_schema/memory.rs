@@ -1,12 +1,18 @@
 //! The memory of a parsed schema. A field that owns memory must be counted here, except the validator of payloads.
 
 use super::Schema;
-use super::graph::Node;
+use super::graph::{Graph, Node};
 use crate::memory::HeapSize;
 
 impl HeapSize for Schema {
     fn heap_bytes(&self) -> usize {
-        self.document.heap_bytes() + self.graph.nodes.heap_bytes()
+        self.document.heap_bytes() + self.graph.heap_bytes()
+    }
+}
+
+impl HeapSize for Graph {
+    fn heap_bytes(&self) -> usize {
+        self.nodes.heap_bytes() + self.literal.heap_bytes() + self.dynamic_source.heap_bytes()
     }
 }
 

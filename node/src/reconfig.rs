@@ -6,7 +6,7 @@ use crate::zookeeper::ZooKeeper;
 use crate::{listen, logging};
 use broker::BrokerSettings;
 use broker::config::broker::dynamic::{PER_IP_OVERRIDES, per_ip_overrides};
-use broker::config::broker::{Standing, judge};
+use broker::config::broker::{SettingStatus, classify};
 use broker::config::layers::{Layers, Source};
 use broker::config::{DurabilityClass, TopicSettings, Values, topic};
 use broker::loggers::Loggers;
@@ -138,7 +138,7 @@ fn report_ineffective(settings: &BrokerSettings, layers: Layers<'_>) {
     };
     let mut ignored =
         layers.broker.iter().chain(layers.cluster).filter(|(key, _)| !is_internal(key)).filter(|(key, value)| {
-            judge(key, value) != Ok(Standing::Used)
+            classify(key, value) != Ok(SettingStatus::Used)
                 || topic::validate_inherited(key, value).is_err()
                 || lacks_listener(key)
         });

@@ -4,7 +4,7 @@
 use crate::config::providers::PROVIDERS;
 use crate::initial_users;
 use crate::metadata_log::FOLDER;
-use broker::config::broker::dynamic::{self, Whose};
+use broker::config::broker::dynamic::{self, BrokerTarget};
 use broker::config::{Layers, Values};
 use broker::metadata::MetadataImage;
 use security::Protocol;
@@ -67,10 +67,10 @@ pub fn run(image: &MetadataImage, data_dirs: &[PathBuf]) {
 /// was migrated from Kafka.
 fn unapplied(layers: Layers<'_>) -> Vec<&str> {
     let mut keys = Vec::new();
-    for (values, whose) in [(layers.broker, Whose::One), (layers.cluster, Whose::All)] {
+    for (values, target) in [(layers.broker, BrokerTarget::One), (layers.cluster, BrokerTarget::All)] {
         // Config providers do take effect, for dynamic keystores and truststores.
         for (key, value) in values.iter().filter(|(key, _)| !key.starts_with(PROVIDERS)) {
-            let is_refused = dynamic::validate(&Values::from([(key.clone(), value.clone())]), whose).is_err();
+            let is_refused = dynamic::validate(&Values::from([(key.clone(), value.clone())]), target).is_err();
             if is_refused && layers.statics.get(key) != Some(value) {
                 keys.push(key.as_str());
             }

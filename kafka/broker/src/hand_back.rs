@@ -25,6 +25,9 @@ use protocol::messages::*;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
+#[doc(hidden)]
+pub use crate::compat::in_hand_back::*;
+
 /// What `kafka-storage format` of Kafka 4.3.1 gives a new cluster.
 const FEATURES: [(&str, i16); 6] = [
     (METADATA_VERSION, 30),
@@ -41,7 +44,7 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 /// The location and last leader epoch of a partition's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lies {
+pub struct LogPlacement {
     /// The `directory.id` of its log directory.
     pub directory: Uuid,
     /// The newest leader epoch of its records; -1 where there are none.
@@ -60,7 +63,7 @@ pub struct HandBack<'a> {
     /// The `directory.id` of each log directory.
     pub directories: &'a [Uuid],
     /// The partitions that have a directory on disk.
-    pub logs: &'a BTreeMap<(Uuid, i32), Lies>,
+    pub logs: &'a BTreeMap<(Uuid, i32), LogPlacement>,
     /// The checkpoint's end offset, which is the end offset of that metadata log.
     pub end: i64,
     /// Wall clock, in milliseconds.
@@ -98,15 +101,17 @@ impl HandBack<'_> {
         for record in self.image.records() {
             match record {
                 MetadataRecord::Partition(own) => records.push(self.partition(&own, level, has_eligible).into()),
-                MetadataRecord::Config(config) if self.is_of_own_tier(&config) => {}
-                MetadataRecord::Config(config) if is_ours(&config) => _ = left_out.insert(config.name.into_owned()),
+                MetadataRecord::Config(config) if self.is_ringlog_tiering_config(&config) => {}
+                MetadataRecord::Config(config) if is_ringlog_topic_config(&config) => {
+                    _ = left_out.insert(config.name.into_owned())
+                }
                 MetadataRecord::Topic(_) | MetadataRecord::Config(_) | MetadataRecord::ProducerIds(_) => {
                     records.push(record)
                 }
                 _ => {}
             }
         }
-        records.extend(self.needed(has_eligible));
+        records.extend(self.required_configs(has_eligible));
         self.image.clients().records().for_each(|record| records.push(record));
         out.data(records, level);
         out.control(&[QuorumRecord::SnapshotFooter(SnapshotFooterRecord::default())]);
@@ -116,7 +121,7 @@ impl HandBack<'_> {
 
     /// Whether a setting is about Ringlog's bucket, which Kafka cannot read. Without a plug-in, Kafka does not even start
     /// with a tiered topic.
-    fn is_of_own_tier(&self, config: &ConfigRecord<'_>) -> bool {
+    fn is_ringlog_tiering_config(&self, config: &ConfigRecord<'_>) -> bool {
         let name = &*config.resource_name;
         match ResourceType::of(config.resource_type) {
             Some(ResourceType::Broker) => [remote_deletion::RESOURCE, backup::RESOURCE].contains(&name),
@@ -166,9 +171,9 @@ impl HandBack<'_> {
     /// A partition as Kafka leaves it when its only broker has stopped.
     fn partition(&self, own: &PartitionRecord, level: i16, has_eligible: bool) -> PartitionRecord {
         let node = vec![self.image.settings().node_id];
-        let lies = self.logs.get(&(own.topic_id, own.partition_id));
+        let placement = self.logs.get(&(own.topic_id, own.partition_id));
         let only = if let [one] = self.directories { *one } else { UNASSIGNED_DIRECTORY };
-        let directory = lies.map_or(only, |lies| lies.directory);
+        let directory = placement.map_or(only, |placement| placement.directory);
         let version = partition_version(level);
         let eligible = (has_eligible && version >= 2).then(|| node.clone());
         PartitionRecord {
@@ -177,7 +182,7 @@ impl HandBack<'_> {
             isr: if eligible.is_some() { Vec::new() } else { node.clone() },
             replicas: node,
             leader: -1,
-            leader_epoch: own.leader_epoch.max(lies.map_or(0, |lies| lies.leader_epoch)),
+            leader_epoch: own.leader_epoch.max(placement.map_or(0, |placement| placement.leader_epoch)),
             partition_epoch: 0,
             directories: if version >= 1 { vec![directory] } else { Vec::new() },
             last_known_elr: eligible.clone(),
@@ -187,27 +192,27 @@ impl HandBack<'_> {
     }
 
     /// Configs that Kafka requires and Ringlog does not.
-    fn needed(&self, has_eligible: bool) -> Vec<Record> {
-        let mut needed = Vec::new();
+    fn required_configs(&self, has_eligible: bool) -> Vec<Record> {
+        let mut records = Vec::new();
         for name in [OFFSETS_TOPIC, TRANSACTIONS_TOPIC] {
             let policy = self.image.topic(name).map(|topic| topic.overrides.get("cleanup.policy"));
             // Without compaction, retention would delete the committed offsets of all groups.
             if policy.is_some_and(|policy| policy.is_none_or(|policy| !policy.contains("compact"))) {
-                needed.push(record::config(ResourceType::Topic, name, "cleanup.policy", Some("compact")));
+                records.push(record::config(ResourceType::Topic, name, "cleanup.policy", Some("compact")));
             }
         }
         // With eligible leader replicas Kafka ignores the static value. Its first controller stores it as a
         // cluster-wide default.
         if has_eligible && !self.image.layers().cluster.contains_key(MIN_IN_SYNC) {
             let value = self.image.settings().statics.get(MIN_IN_SYNC).cloned().unwrap_or_else(|| "1".to_owned());
-            needed.push(record::config(ResourceType::Broker, "", MIN_IN_SYNC, Some(&value)));
+            records.push(record::config(ResourceType::Broker, "", MIN_IN_SYNC, Some(&value)));
         }
-        needed
+        records
     }
 }
 
 /// Whether this is a Ringlog-only topic config. Ringlog-only broker configs are set in files, not in the metadata.
-fn is_ours(config: &ConfigRecord<'_>) -> bool {
+fn is_ringlog_topic_config(config: &ConfigRecord<'_>) -> bool {
     config.resource_type == ResourceType::Topic as i8 && topic::OWN.contains(&&*config.name)
 }
 
@@ -236,7 +241,7 @@ mod tests {
     use std::sync::Arc;
 
     const ID: Uuid = Uuid([7; 16]);
-    const FOLDER: Uuid = Uuid([9; 16]);
+    const DIRECTORY_ID: Uuid = Uuid([9; 16]);
 
     fn partition(topic: Uuid, partition: i32) -> Record {
         record::partition(topic, partition, vec![1], 3)
@@ -270,13 +275,21 @@ mod tests {
     }
 
     fn hand_back<'a>(image: &'a MetadataImage, before: &'a MetadataImage) -> HandBack<'a> {
-        static NO_LOGS: BTreeMap<(Uuid, i32), Lies> = BTreeMap::new();
-        HandBack { image, before, quorum: before.quorum(), directories: &[FOLDER], logs: &NO_LOGS, end: 12, now_ms: 77 }
+        static NO_LOGS: BTreeMap<(Uuid, i32), LogPlacement> = BTreeMap::new();
+        HandBack {
+            image,
+            before,
+            quorum: before.quorum(),
+            directories: &[DIRECTORY_ID],
+            logs: &NO_LOGS,
+            end: 12,
+            now_ms: 77,
+        }
     }
 
     /// Hands back a log directory that was taken over at `before`, and replays the checkpoint.
     fn handed_back(before: &Replay) -> (Checkpoint, Replay) {
-        let logs = BTreeMap::from([((ID, 0), Lies { directory: FOLDER, leader_epoch: 4 })]);
+        let logs = BTreeMap::from([((ID, 0), LogPlacement { directory: DIRECTORY_ID, leader_epoch: 4 })]);
         let image = image().with(&Vec::from_iter(before.image().clients().records()), 12).expect("they fit");
         let end = before.next_offset().max(1);
         let checkpoint = HandBack { logs: &logs, end, ..hand_back(&image, before.image()) }.checkpoint();
@@ -382,11 +395,11 @@ mod tests {
 
     #[test]
     fn a_voter_in_the_log_stays_there() {
-        let fresh = QuorumState::alone(1, FOLDER, "CONTROLLER", "localhost", 9093);
-        assert_eq!(fresh.voters(), [(1, FOLDER)]);
+        let fresh = QuorumState::single_voter(1, DIRECTORY_ID, "CONTROLLER", "localhost", 9093);
+        assert_eq!(fresh.voters(), [(1, DIRECTORY_ID)]);
         let checkpoint = hand_back(&image(), &MetadataImage::default().with_quorum(fresh)).checkpoint();
         let mut log = Replay::default();
         log.restore(12, &checkpoint.bytes).expect("sound");
-        assert_eq!((log.image().quorum().voters(), log.image().quorum().epoch), (vec![(1, FOLDER)], 1));
+        assert_eq!((log.image().quorum().voters(), log.image().quorum().epoch), (vec![(1, DIRECTORY_ID)], 1));
     }
 }

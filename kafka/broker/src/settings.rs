@@ -41,7 +41,7 @@ impl ListenerSettings {
     }
 
     /// Whether this listener accepted a connection at `local`. `ports` are its per-core ports, if any.
-    fn took(&self, local: SocketAddr, ports: &[u16]) -> bool {
+    fn accepted_at(&self, local: SocketAddr, ports: &[u16]) -> bool {
         let ip = |addr: IpAddr| addr.to_canonical();
         let port = self.bind.port() == local.port() || self.bind.port() == 0 || ports.contains(&local.port());
         port && (self.bind.ip().is_unspecified() || ip(self.bind.ip()) == ip(local.ip()))
@@ -204,7 +204,7 @@ impl BrokerSettings {
     /// That listener, with the ports of its cores.
     fn find_listener(&self, local: SocketAddr) -> Option<(&ListenerSettings, &[u16])> {
         let ports = (0..).map(|at: usize| self.core_ports.get(at).map_or(&[][..], Vec::as_slice));
-        self.listeners.iter().zip(ports).find(|(listener, ports)| listener.took(local, ports))
+        self.listeners.iter().zip(ports).find(|(listener, ports)| listener.accepted_at(local, ports))
     }
 
     /// The host and port to advertise to a client that connected to `local`.

@@ -14,7 +14,7 @@ use super::{Config, ConfigError, Level, Notice, Origin, RawConfig, listeners, re
 use crate::start_args::StartArgs;
 use crate::{initial_topics, initial_users};
 use broker::config::Values;
-use broker::config::broker::{self as table, Standing};
+use broker::config::broker::{self as table, SettingStatus};
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use security::Protocol;
@@ -268,7 +268,7 @@ impl Environment {
 
     /// The warning that these variables are ignored, because a properties file is given.
     pub(super) fn ignored_notice(&self, file: &Path) -> Option<Notice> {
-        let is_known = |variable: &&Variable| !matches!(table::judge(&variable.key, ""), Ok(Standing::Unknown));
+        let is_known = |variable: &&Variable| !matches!(table::classify(&variable.key, ""), Ok(SettingStatus::Unknown));
         let mut names: Vec<&str> =
             self.settings.iter().filter(is_known).map(|variable| variable.name.as_str()).collect();
         names.dedup();
@@ -336,7 +336,7 @@ impl RawConfig {
 /// Whether an empty variable sets `key` to an empty value. For other keys Kafka's image fails to start. Earlier Ringlog
 /// releases did start, so such a variable is reported and ignored.
 fn may_be_empty(key: &str) -> bool {
-    let is_valid = matches!(table::judge(key, ""), Ok(Standing::Used | Standing::Notice(_)));
+    let is_valid = matches!(table::classify(key, ""), Ok(SettingStatus::Used | SettingStatus::Notice(_)));
     is_valid && !LISTENER_KEYS.contains(&key) && !NEVER_EMPTY.contains(&key)
 }
 

@@ -4,7 +4,7 @@
 use super::listener_security::{AUTHORIZER, REGION_JAAS, REGION_MECHANISM, Security};
 use super::listeners::{self, Listener};
 use super::{Level, Notice, RawConfig, console};
-use broker::config::broker::{self as table, Standing};
+use broker::config::broker::{self as table, SettingStatus};
 use broker::config::topic;
 use broker::config::value::words_of;
 use broker::internal::REMOTE_STORAGE_URL;
@@ -115,7 +115,7 @@ impl Node<'_> {
         notices.extend(self.unprotected(notices));
         for (key, (value, _)) in &self.raw.settings {
             let is_reported = notices.iter().any(|it| it.key == *key && it.level == Level::WithoutEffect);
-            if value.is_empty() || is_reported || table::judge(key, value) != Ok(Standing::Used) {
+            if value.is_empty() || is_reported || table::classify(key, value) != Ok(SettingStatus::Used) {
                 continue;
             }
 

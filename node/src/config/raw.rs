@@ -3,7 +3,7 @@
 use super::{ConfigError, Level, Notice, Origin, Transports, listeners, properties, tls};
 use crate::start_args::StartArgs;
 use broker::config::Values;
-use broker::config::broker::{self as table, Standing};
+use broker::config::broker::{self as table, SettingStatus};
 use broker::config::value::words_of;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ impl RawConfig {
             line: error.line,
             what: error.to_string(),
         })?;
-        let is_known = |key: &str| !matches!(table::judge(key, ""), Ok(Standing::Unknown));
+        let is_known = |key: &str| !matches!(table::classify(key, ""), Ok(SettingStatus::Unknown));
         if !entries.is_empty() && !entries.iter().any(|entry| is_known(&entry.key)) {
             let keys: Vec<&str> = entries.iter().take(3).map(|entry| entry.key.as_str()).collect();
             return Err(ConfigError::NotABrokers { path: path.to_owned(), keys: keys.join(", ") });

@@ -4,7 +4,7 @@
 use super::{
     ConfigError, Level, Notice, RawConfig, console, expected, is_tls_or_sasl_key, listener_security, listeners,
 };
-use broker::config::broker::{self as table, Standing};
+use broker::config::broker::{self as table, SettingStatus};
 use broker::config::value::boolean;
 use broker::internal::REMOTE_STORAGE_URL;
 
@@ -27,44 +27,46 @@ impl RawConfig {
             let hint =
                 || nearest().map(|nearest| format!("; did you mean {}?", place.spell(nearest))).unwrap_or_default();
 
-            match table::judge(key, value) {
+            match table::classify(key, value) {
                 Err(refusal) => {
                     let expected = table::find(key).map_or(refusal.allowed, expected::values_of);
                     return Err(self.unexpected(key, expected));
                 }
-                Ok(Standing::Refused(_)) if plaintext && has_tls && of_tls.is_some() => {
+                Ok(SettingStatus::Refused(_)) if plaintext && has_tls && of_tls.is_some() => {
                     notify(
                         Level::WithoutEffect,
                         "accepted, without effect: QUIC has TLS 1.3 with its own ciphers".to_owned(),
                     );
                 }
-                Ok(Standing::Used | Standing::Refused(_))
+                Ok(SettingStatus::Used | SettingStatus::Refused(_))
                     if plaintext && is_tls_or_sasl_key(key) && !(has_tls && of_tls.is_some()) && !is_default =>
                 {
                     notify(Level::WithoutEffect, "accepted, without effect: every listener is plaintext".to_owned());
                 }
-                Ok(Standing::Refused(why)) if table::base(key).is_none() => {
+                Ok(SettingStatus::Refused(why)) if table::base(key).is_none() => {
                     return Err(self.refused(key, why.to_owned() + &hint()));
                 }
-                Ok(Standing::Refused(why)) => return Err(self.refused(key, why)),
-                Ok(Standing::Used) => {}
-                Ok(Standing::Notice(why)) => notify(Level::WithoutEffect, format!("accepted, without effect: {why}")),
-                Ok(Standing::Historic(_)) if listeners::is_legacy_key_in_use(self, key) => {}
-                Ok(Standing::Historic(why)) => notify(Level::WithoutEffect, format!("ignored: {why}")),
+                Ok(SettingStatus::Refused(why)) => return Err(self.refused(key, why)),
+                Ok(SettingStatus::Used) => {}
+                Ok(SettingStatus::Notice(why)) => {
+                    notify(Level::WithoutEffect, format!("accepted, without effect: {why}"))
+                }
+                Ok(SettingStatus::Historic(_)) if listeners::is_legacy_key_in_use(self, key) => {}
+                Ok(SettingStatus::Historic(why)) => notify(Level::WithoutEffect, format!("ignored: {why}")),
                 // Bitnami's image reads the value of a variable that ends in `_FILE` from that file.
-                Ok(Standing::Unknown) if key.strip_suffix(".file") == Some(listener_security::AUTHORIZER) => {
+                Ok(SettingStatus::Unknown) if key.strip_suffix(".file") == Some(listener_security::AUTHORIZER) => {
                     return Err(self.refused(
                         key,
                         "ignoring it would leave access unrestricted; give the value itself, without _FILE",
                     ));
                 }
-                Ok(Standing::Unknown) if !plaintext && nearest() == Some(listener_security::AUTHORIZER) => {
+                Ok(SettingStatus::Unknown) if !plaintext && nearest() == Some(listener_security::AUTHORIZER) => {
                     return Err(self.refused(
                         key,
                         format!("it is unknown, and ignoring it would leave access unrestricted{}", hint()),
                     ));
                 }
-                Ok(Standing::Unknown) => notify(Level::Warning, format!("unknown and ignored{}", hint())),
+                Ok(SettingStatus::Unknown) => notify(Level::Warning, format!("unknown and ignored{}", hint())),
             }
         }
         Ok(())

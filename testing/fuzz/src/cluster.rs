@@ -118,7 +118,7 @@ pub fn config(data: &[u8]) {
         let settings = broker::config::TopicSettings::resolve(layers, &values, false);
         assert!(settings.segment_bytes > 0 && settings.max_message_bytes >= 0, "{settings:?}");
     }
-    if broker::config::broker::judge(key, value).is_ok() {
+    if broker::config::broker::classify(key, value).is_ok() {
         let settings = BrokerSettings::new(1, Vec::new(), values);
         assert!(settings.num_partitions > 0, "{settings:?}");
     }

@@ -3,7 +3,7 @@
 //! A node does not start if it cannot load a truststore that was set dynamically, or if `ssl.client.auth=required` was
 //! set only dynamically. Other dynamic listener, TLS and SASL settings have no effect. `plan` warns of both.
 
-use broker::config::broker::{self as keys, Standing};
+use broker::config::broker::{self as keys, SettingStatus};
 use broker::config::topic::OWN;
 use broker::metadata::features::{self, RINGLOG_VERSION, SUPPORTED};
 use broker::metadata::record::METADATA_VERSION;
@@ -130,8 +130,8 @@ fn broker_blockers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
         for (key, value) in settings {
             let is_kerberos = key.ends_with("sasl.enabled.mechanisms") && value.trim() == "GSSAPI"
                 || key.starts_with("sasl.mechanism.") && value.trim() == "GSSAPI";
-            let why = match keys::judge(key, value) {
-                Ok(Standing::Refused(why)) => why,
+            let why = match keys::classify(key, value) {
+                Ok(SettingStatus::Refused(why)) => why,
                 _ if is_kerberos => "Ringlog has no Kerberos",
                 _ if key == "remote.log.storage.system.enable" && value.trim().eq_ignore_ascii_case("true") => {
                     "Ringlog cannot use Kafka's tiered storage. If a topic has remote.storage.enable=true, copy the \

@@ -62,6 +62,13 @@ impl CoordinatorType {
 }
 
 impl QuorumState {
+    /// An alias of [`Self::single_voter`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `single_voter`")]
+    pub fn alone(node: i32, directory: protocol::Uuid, listener: &str, host: &str, port: u16) -> Self {
+        Self::single_voter(node, directory, listener, host, port)
+    }
+
     /// An alias of [`Self::last_election_voters`].
     #[doc(hidden)]
     #[deprecated(note = "use `last_election_voters`")]

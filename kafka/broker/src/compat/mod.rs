@@ -4,6 +4,7 @@
 //! tuple struct or import variants.
 #![allow(deprecated, reason = "the wrappers use each other")]
 
+mod config;
 mod host;
 mod message;
 mod metadata;
@@ -118,6 +119,46 @@ pub(crate) mod in_api {
 
 pub(crate) mod in_config {
     pub use crate::config::value::InvalidValue as Refusal;
+}
+
+pub(crate) mod in_config_broker {
+    pub use crate::config::broker::{KeySupport as Fate, SettingStatus as Standing};
+
+    use crate::config::InvalidValue;
+    use crate::config::broker::{SettingStatus, classify};
+
+    /// An alias of [`classify`].
+    #[deprecated(note = "use `classify`")]
+    pub fn judge(name: &str, value: &str) -> Result<SettingStatus, InvalidValue> {
+        classify(name, value)
+    }
+}
+
+pub(crate) mod in_dynamic {
+    pub use crate::config::broker::dynamic::BrokerTarget as Whose;
+}
+
+pub(crate) mod in_durability {
+    pub use crate::config::durability::DurabilityConfigs as Wishes;
+}
+
+pub(crate) mod in_layers {
+    pub use crate::config::layers::SourcedValue as Said;
+}
+
+pub(crate) mod in_hand_back {
+    pub use crate::hand_back::LogPlacement as Lies;
+}
+
+pub(crate) mod in_first_segment {
+    use crate::metadata::first_segment::can_append;
+    use crate::metadata::replay::Replay;
+
+    /// An alias of [`can_append`].
+    #[deprecated(note = "use `can_append`")]
+    pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
+        can_append(kafka, node)
+    }
 }
 
 pub(crate) mod in_plan {

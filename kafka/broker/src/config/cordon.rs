@@ -12,7 +12,7 @@ pub(crate) const ALL: &str = "*";
 
 /// Whether the log directory at `path` is cordoned. A dynamic value overrides the static one, even if it is empty.
 pub(crate) fn is_cordoned(layers: Layers<'_>, path: &str) -> bool {
-    layers.said([KEY].into_iter()).next().is_some_and(|(_, list, _)| covers(list, path))
+    layers.configured_values([KEY].into_iter()).next().is_some_and(|(_, list, _)| covers(list, path))
 }
 
 /// Whether `list` names the log directory at `path`. Entries may be spelled as in `log.dirs`: relative, or with a trailing slash.

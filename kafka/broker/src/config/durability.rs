@@ -5,6 +5,9 @@
 
 use log_types::Durability;
 
+#[doc(hidden)]
+pub use crate::compat::in_durability::*;
+
 /// The `durability` of a topic or a broker, as written in configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DurabilityClass {
@@ -43,7 +46,7 @@ impl DurabilityClass {
 /// The configs that determine one topic's durability. `explicit_*` are values set on the topic or the broker, and
 /// exclude Kafka's defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wishes {
+pub struct DurabilityConfigs {
     /// Internal topics are always flushed.
     pub internal: bool,
     /// The topic's own `durability`.
@@ -62,15 +65,15 @@ pub const DEFAULT_INTERVAL_MS: u64 = 1_000;
 /// Decides: internal topics, then the topic's `durability`, then the broker's, which flush settings can only strengthen.
 ///
 /// An fsync before every acknowledgement satisfies any `flush.messages` and any `flush.ms`.
-pub fn choose(wishes: Wishes) -> Durability {
-    let messages = wishes.explicit_flush_messages.filter(|messages| *messages != i64::MAX);
-    let ms = wishes.explicit_flush_ms.filter(|ms| *ms != i64::MAX).map(i64::unsigned_abs);
-    let class = match wishes {
-        Wishes { internal: true, .. } => DurabilityClass::Fsync,
-        Wishes { topic: Some(class), .. } => class,
-        Wishes { .. } if messages.is_some() => DurabilityClass::Fsync,
-        Wishes { broker: DurabilityClass::None, .. } if ms.is_some() => DurabilityClass::Interval,
-        Wishes { broker, .. } => broker,
+pub fn choose(configs: DurabilityConfigs) -> Durability {
+    let messages = configs.explicit_flush_messages.filter(|messages| *messages != i64::MAX);
+    let ms = configs.explicit_flush_ms.filter(|ms| *ms != i64::MAX).map(i64::unsigned_abs);
+    let class = match configs {
+        DurabilityConfigs { internal: true, .. } => DurabilityClass::Fsync,
+        DurabilityConfigs { topic: Some(class), .. } => class,
+        DurabilityConfigs { .. } if messages.is_some() => DurabilityClass::Fsync,
+        DurabilityConfigs { broker: DurabilityClass::None, .. } if ms.is_some() => DurabilityClass::Interval,
+        DurabilityConfigs { broker, .. } => broker,
     };
     match class {
         DurabilityClass::Fsync => Durability::Fsync,
@@ -86,31 +89,49 @@ mod tests {
 
     #[test]
     fn precedence() {
-        let nothing = Wishes {
+        let nothing = DurabilityConfigs {
             internal: false,
             topic: None,
             explicit_flush_messages: None,
             explicit_flush_ms: None,
             broker: Class::Fsync,
         };
-        for (wishes, expect) in [
+        for (configs, expect) in [
             (nothing, Durability::Fsync),
-            (Wishes { broker: Class::None, ..nothing }, Durability::None),
-            (Wishes { broker: Class::Interval, ..nothing }, Durability::Interval { ms: DEFAULT_INTERVAL_MS }),
-            (Wishes { explicit_flush_ms: Some(50), ..nothing }, Durability::Fsync),
-            (Wishes { explicit_flush_ms: Some(50), broker: Class::None, ..nothing }, Durability::Interval { ms: 50 }),
-            (Wishes { explicit_flush_ms: Some(i64::MAX), broker: Class::None, ..nothing }, Durability::None),
-            (Wishes { explicit_flush_ms: Some(50), explicit_flush_messages: Some(1), ..nothing }, Durability::Fsync),
-            (Wishes { explicit_flush_messages: Some(10_000), broker: Class::None, ..nothing }, Durability::Fsync),
-            (Wishes { explicit_flush_messages: Some(i64::MAX), broker: Class::None, ..nothing }, Durability::None),
-            (Wishes { topic: Some(Class::None), explicit_flush_messages: Some(1), ..nothing }, Durability::None),
+            (DurabilityConfigs { broker: Class::None, ..nothing }, Durability::None),
             (
-                Wishes { topic: Some(Class::Interval), explicit_flush_ms: Some(7), ..nothing },
+                DurabilityConfigs { broker: Class::Interval, ..nothing },
+                Durability::Interval { ms: DEFAULT_INTERVAL_MS },
+            ),
+            (DurabilityConfigs { explicit_flush_ms: Some(50), ..nothing }, Durability::Fsync),
+            (
+                DurabilityConfigs { explicit_flush_ms: Some(50), broker: Class::None, ..nothing },
+                Durability::Interval { ms: 50 },
+            ),
+            (DurabilityConfigs { explicit_flush_ms: Some(i64::MAX), broker: Class::None, ..nothing }, Durability::None),
+            (
+                DurabilityConfigs { explicit_flush_ms: Some(50), explicit_flush_messages: Some(1), ..nothing },
+                Durability::Fsync,
+            ),
+            (
+                DurabilityConfigs { explicit_flush_messages: Some(10_000), broker: Class::None, ..nothing },
+                Durability::Fsync,
+            ),
+            (
+                DurabilityConfigs { explicit_flush_messages: Some(i64::MAX), broker: Class::None, ..nothing },
+                Durability::None,
+            ),
+            (
+                DurabilityConfigs { topic: Some(Class::None), explicit_flush_messages: Some(1), ..nothing },
+                Durability::None,
+            ),
+            (
+                DurabilityConfigs { topic: Some(Class::Interval), explicit_flush_ms: Some(7), ..nothing },
                 Durability::Interval { ms: 7 },
             ),
-            (Wishes { internal: true, topic: Some(Class::None), ..nothing }, Durability::Fsync),
+            (DurabilityConfigs { internal: true, topic: Some(Class::None), ..nothing }, Durability::Fsync),
         ] {
-            assert_eq!(choose(wishes), expect, "{wishes:?}");
+            assert_eq!(choose(configs), expect, "{configs:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The group config keys of the consumer (KIP-848), share (KIP-932) and streams (KIP-1071) protocols. Broker keys
 //! supply each one's default and bounds, so that a group cannot exceed the operator's limits.
 
-use super::layers::{Layers, Said, Source, Values};
+use super::layers::{Layers, Source, SourcedValue, Values};
 use super::value::{InvalidValue, Kind, Rule, check, words_of};
 use std::collections::HashSet;
 
@@ -31,12 +31,12 @@ pub struct GroupKey {
 
 impl GroupKey {
     /// The effective value for a group, and its source.
-    pub fn value<'a>(&self, layers: Layers<'a>, overrides: Option<&'a Values>) -> Said<'a> {
+    pub fn value<'a>(&self, layers: Layers<'a>, overrides: Option<&'a Values>) -> SourcedValue<'a> {
         if let Some(value) = overrides.and_then(|values| values.get(self.name)) {
             return (value.into(), Source::Group);
         }
-        let said = layers.said(self.synonym.into_iter()).next();
-        said.map_or((self.default.into(), Source::Default), |(_, value, source)| (value.into(), source))
+        let configured = layers.configured_values(self.synonym.into_iter()).next();
+        configured.map_or((self.default.into(), Source::Default), |(_, value, source)| (value.into(), source))
     }
 }
 

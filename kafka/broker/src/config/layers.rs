@@ -4,8 +4,11 @@ use super::topic::{self, TopicKey};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+#[doc(hidden)]
+pub use crate::compat::in_layers::*;
+
 /// A value and the layer that it came from.
-pub type Said<'a> = (Cow<'a, str>, Source);
+pub type SourcedValue<'a> = (Cow<'a, str>, Source);
 
 /// Values by key.
 pub type Values = BTreeMap<String, String>;
@@ -45,7 +48,10 @@ pub struct Layers<'a> {
 
 impl<'a> Layers<'a> {
     /// Every configured value of these broker keys, in order of precedence: by layer, then by key.
-    pub fn said(self, keys: impl Iterator<Item = &'a str> + Clone) -> impl Iterator<Item = (&'a str, &'a str, Source)> {
+    pub fn configured_values(
+        self,
+        keys: impl Iterator<Item = &'a str> + Clone,
+    ) -> impl Iterator<Item = (&'a str, &'a str, Source)> {
         [(self.broker, Source::DynamicBroker), (self.cluster, Source::DynamicDefault), (self.statics, Source::Static)]
             .into_iter()
             .flat_map(move |(values, source)| {
@@ -54,9 +60,12 @@ impl<'a> Layers<'a> {
     }
 
     /// The effective value of a broker key, and its source; `None` if it is not set and Kafka has no default.
-    pub fn broker_value(self, name: &'a str) -> Option<Said<'a>> {
+    pub fn broker_value(self, name: &'a str) -> Option<SourcedValue<'a>> {
         let default = || Some((super::broker::find(name)?.default?.into(), Source::Default));
-        self.said([name].into_iter()).next().map(|(_, value, source)| (value.into(), source)).or_else(default)
+        self.configured_values([name].into_iter())
+            .next()
+            .map(|(_, value, source)| (value.into(), source))
+            .or_else(default)
     }
 
     /// The value that was set at run time for this broker, or else for all brokers.
@@ -70,14 +79,14 @@ impl<'a> Layers<'a> {
     }
 
     /// The effective value of a topic key, and its source.
-    pub fn topic_value(self, key: &TopicKey, overrides: &'a Values) -> Said<'a> {
+    pub fn topic_value(self, key: &TopicKey, overrides: &'a Values) -> SourcedValue<'a> {
         if let Some(value) = overrides.get(key.name) {
             return (Cow::Borrowed(value), Source::Topic);
         }
 
         // A broker key may accept more than the topic key. The default then applies, and is what DescribeConfigs must show.
-        let said = self.said(key.synonyms.iter().map(|synonym| synonym.key)).next();
-        let inherited = said.and_then(|(name, value, source)| {
+        let configured = self.configured_values(key.synonyms.iter().map(|synonym| synonym.key)).next();
+        let inherited = configured.and_then(|(name, value, source)| {
             let value = key.synonyms.iter().find(|synonym| synonym.key == name)?.convert(value);
             topic::validate(key.name, &value).is_ok().then_some((Cow::Owned(value), source))
         });

@@ -1,6 +1,6 @@
 //! A topic's effective, typed settings, resolved from all configuration layers.
 
-use super::durability::{self, DurabilityClass, Wishes};
+use super::durability::{self, DurabilityClass, DurabilityConfigs};
 use super::layers::{Layers, Source, Values};
 use super::topic;
 use super::value::{boolean, decimal, words_of};
@@ -103,53 +103,53 @@ impl TopicSettings {
     /// Resolves every key for a topic with these overrides. Values were validated when they were set. One that still
     /// does not parse, because an older version accepted it, falls back to the default.
     pub fn resolve(layers: Layers<'_>, overrides: &Values, internal: bool) -> Self {
-        let look = Look { layers, overrides };
+        let resolver = ConfigResolver { layers, overrides };
         Self {
-            cleanup_policy: cleanup(&look.text("cleanup.policy")),
-            compression_type: compression(&look.text("compression.type")),
-            compression_gzip_level: look.parsed("compression.gzip.level"),
-            compression_lz4_level: look.parsed("compression.lz4.level"),
-            compression_zstd_level: look.parsed("compression.zstd.level"),
-            delete_retention_ms: look.parsed("delete.retention.ms"),
-            file_delete_delay_ms: look.parsed("file.delete.delay.ms"),
-            flush_messages: look.parsed("flush.messages"),
-            flush_ms: look.parsed("flush.ms"),
-            follower_throttled_replicas: replicas(&look.text("follower.replication.throttled.replicas")),
-            leader_throttled_replicas: replicas(&look.text("leader.replication.throttled.replicas")),
-            index_interval_bytes: look.parsed("index.interval.bytes"),
-            local_retention_bytes: look.parsed("local.retention.bytes"),
-            local_retention_ms: look.parsed("local.retention.ms"),
-            max_compaction_lag_ms: look.parsed("max.compaction.lag.ms"),
-            max_message_bytes: look.parsed("max.message.bytes"),
-            message_timestamp_after_max_ms: look.parsed("message.timestamp.after.max.ms"),
-            message_timestamp_before_max_ms: look.parsed("message.timestamp.before.max.ms"),
-            message_timestamp_type: timestamp(&look.text("message.timestamp.type")),
-            min_cleanable_dirty_ratio: look.decimal("min.cleanable.dirty.ratio"),
-            min_compaction_lag_ms: look.parsed("min.compaction.lag.ms"),
-            min_insync_replicas: look.parsed("min.insync.replicas"),
-            is_mirrored: !look.text("mirror.source").is_empty(),
-            preallocate: look.flag("preallocate"),
-            remote_log_copy_disable: look.flag("remote.log.copy.disable"),
-            remote_log_delete_on_disable: look.flag("remote.log.delete.on.disable"),
-            remote_storage_enable: look.flag("remote.storage.enable"),
-            retention_bytes: look.parsed("retention.bytes"),
-            retention_ms: look.parsed("retention.ms"),
-            segment_bytes: look
+            cleanup_policy: cleanup(&resolver.text("cleanup.policy")),
+            compression_type: compression(&resolver.text("compression.type")),
+            compression_gzip_level: resolver.parsed("compression.gzip.level"),
+            compression_lz4_level: resolver.parsed("compression.lz4.level"),
+            compression_zstd_level: resolver.parsed("compression.zstd.level"),
+            delete_retention_ms: resolver.parsed("delete.retention.ms"),
+            file_delete_delay_ms: resolver.parsed("file.delete.delay.ms"),
+            flush_messages: resolver.parsed("flush.messages"),
+            flush_ms: resolver.parsed("flush.ms"),
+            follower_throttled_replicas: replicas(&resolver.text("follower.replication.throttled.replicas")),
+            leader_throttled_replicas: replicas(&resolver.text("leader.replication.throttled.replicas")),
+            index_interval_bytes: resolver.parsed("index.interval.bytes"),
+            local_retention_bytes: resolver.parsed("local.retention.bytes"),
+            local_retention_ms: resolver.parsed("local.retention.ms"),
+            max_compaction_lag_ms: resolver.parsed("max.compaction.lag.ms"),
+            max_message_bytes: resolver.parsed("max.message.bytes"),
+            message_timestamp_after_max_ms: resolver.parsed("message.timestamp.after.max.ms"),
+            message_timestamp_before_max_ms: resolver.parsed("message.timestamp.before.max.ms"),
+            message_timestamp_type: timestamp(&resolver.text("message.timestamp.type")),
+            min_cleanable_dirty_ratio: resolver.decimal("min.cleanable.dirty.ratio"),
+            min_compaction_lag_ms: resolver.parsed("min.compaction.lag.ms"),
+            min_insync_replicas: resolver.parsed("min.insync.replicas"),
+            is_mirrored: !resolver.text("mirror.source").is_empty(),
+            preallocate: resolver.flag("preallocate"),
+            remote_log_copy_disable: resolver.flag("remote.log.copy.disable"),
+            remote_log_delete_on_disable: resolver.flag("remote.log.delete.on.disable"),
+            remote_storage_enable: resolver.flag("remote.storage.enable"),
+            retention_bytes: resolver.parsed("retention.bytes"),
+            retention_ms: resolver.parsed("retention.ms"),
+            segment_bytes: resolver
                 .explicit(topic::INTERNAL_SEGMENT_BYTES.name)
                 .and_then(|bytes| bytes.parse().ok())
-                .unwrap_or_else(|| look.parsed("segment.bytes")),
-            segment_index_bytes: look.parsed("segment.index.bytes"),
-            segment_jitter_ms: look.parsed("segment.jitter.ms"),
-            segment_ms: look.parsed("segment.ms"),
-            unclean_leader_election_enable: look.flag("unclean.leader.election.enable"),
-            durability: durability::choose(look.wishes(internal)),
+                .unwrap_or_else(|| resolver.parsed("segment.bytes")),
+            segment_index_bytes: resolver.parsed("segment.index.bytes"),
+            segment_jitter_ms: resolver.parsed("segment.jitter.ms"),
+            segment_ms: resolver.parsed("segment.ms"),
+            unclean_leader_election_enable: resolver.flag("unclean.leader.election.enable"),
+            durability: durability::choose(resolver.durability_configs(internal)),
             is_cleaned: internal || !is_cleaner_off(layers.statics),
         }
     }
 
     /// The durability of a topic without overrides.
     pub fn default_durability(layers: Layers<'_>) -> Durability {
-        durability::choose(Look { layers, overrides: &Values::new() }.wishes(false))
+        durability::choose(ConfigResolver { layers, overrides: &Values::new() }.durability_configs(false))
     }
 
     /// The part that storage acts on.
@@ -181,12 +181,12 @@ impl TopicSettings {
     }
 }
 
-struct Look<'a> {
+struct ConfigResolver<'a> {
     layers: Layers<'a>,
     overrides: &'a Values,
 }
 
-impl Look<'_> {
+impl ConfigResolver<'_> {
     fn text(&self, name: &str) -> String {
         let Some(key) = topic::find(name) else { unreachable!("{name} is in the table: every call is tested") };
         let (value, _) = self.layers.topic_value(key, self.overrides);
@@ -220,12 +220,12 @@ impl Look<'_> {
         (source != Source::Default).then(|| self.text(name))
     }
 
-    fn wishes(&self, internal: bool) -> Wishes {
+    fn durability_configs(&self, internal: bool) -> DurabilityConfigs {
         let number = |name| self.explicit(name).and_then(|text| text.parse().ok());
         let own = self.overrides.get("durability").and_then(|word| DurabilityClass::parse(word.trim()));
-        let broker = self.layers.said(["durability"].into_iter()).next();
+        let broker = self.layers.configured_values(["durability"].into_iter()).next();
         let broker = broker.and_then(|(_, word, _)| DurabilityClass::parse(word.trim()));
-        Wishes {
+        DurabilityConfigs {
             internal,
             topic: own,
             explicit_flush_messages: number("flush.messages"),

@@ -138,7 +138,7 @@ fn a_single_node_cluster_ignores_cordons_below_their_metadata_version() {
     let log_dirs = vec![LogDir { path: "/a".to_owned(), is_offline: false }];
     let cluster = Some(ClusterSettings::new(&Values::new()));
     let settings = BrokerSettings { cluster, statics, log_dirs, ..BrokerSettings::default() };
-    let quorum = QuorumState::alone(settings.node_id, Uuid([7; 16]), "CONTROLLER", "localhost", 9093);
+    let quorum = QuorumState::single_voter(settings.node_id, Uuid([7; 16]), "CONTROLLER", "localhost", 9093);
     let (node_id, mut plan) = (settings.node_id, Plan::new(MetadataImage::new(Arc::new(settings)).with_quorum(quorum)));
     assert!(!plan.image().has_peers());
 

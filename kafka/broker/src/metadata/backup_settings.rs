@@ -197,7 +197,7 @@ mod tests {
     /// The image of node 1 at this level, where the voter 2 has registered `names`.
     fn image(own: &[(&str, &str)], names: impl Iterator<Item = String>, level: i16) -> MetadataImage {
         let mut image = cluster_image(own);
-        *image.quorum_mut() = QuorumState::alone(2, Uuid([2; 16]), "CONTROLLER", "localhost", 9093);
+        *image.quorum_mut() = QuorumState::single_voter(2, Uuid([2; 16]), "CONTROLLER", "localhost", 9093);
         let features = Vec::from_iter(names.map(|name| ControllerFeature { name: name.into(), ..Default::default() }));
         image.apply(&RegisterControllerRecord { controller_id: 2, features, ..Default::default() }.into()).unwrap();
         image.apply(&record::feature(RINGLOG_VERSION, level)).unwrap();

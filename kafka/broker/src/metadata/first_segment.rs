@@ -16,9 +16,12 @@ use protocol::messages::{AbortTransactionRecord, LeaderChangeMessage, PartitionR
 use protocol::metadata_record::QuorumRecord;
 use std::collections::BTreeSet;
 
+#[doc(hidden)]
+pub use crate::compat::in_first_segment::*;
+
 /// Whether `node` may append to a log that Kafka created. It may not if the cluster has any other node: with its higher
 /// epoch this replica would win the next election, and impose its local changes on all nodes.
-pub fn may_go_on(kafka: &Replay, node: i32) -> bool {
+pub fn can_append(kafka: &Replay, node: i32) -> bool {
     let image = kafka.image();
     let (quorum, members) = (image.quorum(), image.members());
     let voters = quorum.voters().into_iter().map(|(id, _)| id).chain(quorum.last_election_voters().iter().copied());
@@ -74,15 +77,15 @@ fn initial_levels(target: &MetadataImage) -> Vec<(&'static str, i16)> {
 
 fn changes(before: &MetadataImage, after: &MetadataImage) -> Vec<Record> {
     // No record can rename a topic or remove a partition, so such a topic is deleted and re-created.
-    let staying = |name: &str| {
+    let retained = |name: &str| {
         let (old, new) = (before.topic(name)?, after.topic(name)?);
         (old.id == new.id && old.partitions.len() <= new.partitions.len()).then_some(old)
     };
-    let is_removed = |name: &str| before.topic(name).is_some() && staying(name).is_none();
+    let is_removed = |name: &str| before.topic(name).is_some() && retained(name).is_none();
     let removed = before.topics().filter(|topic| is_removed(&topic.name));
     let mut records: Vec<Record> = removed.map(|topic| record::remove_topic(topic.id)).collect();
     for topic in after.topics() {
-        let old = staying(&topic.name);
+        let old = retained(&topic.name);
         if old.is_none() {
             records.push(record::topic(&topic.name, topic.id));
         }

@@ -24,7 +24,7 @@ pub struct QuorumState {
 
 impl QuorumState {
     /// A quorum with a single voter, stored in the log. `listener`, `host` and `port` are its endpoint for brokers.
-    pub fn alone(node: i32, directory: Uuid, listener: &str, host: &str, port: u16) -> Self {
+    pub fn single_voter(node: i32, directory: Uuid, listener: &str, host: &str, port: u16) -> Self {
         let voter = Voter {
             voter_id: node,
             voter_directory_id: directory,

@@ -88,7 +88,7 @@ impl Replay {
     /// before it has the settings.
     #[must_use]
     pub fn rebased(mut self, empty: &MetadataImage) -> Self {
-        self.both().for_each(|image| image.rebase(empty));
+        self.images_mut().for_each(|image| image.rebase(empty));
         self
     }
 
@@ -114,7 +114,7 @@ impl Replay {
 
     /// Stops tracking these deleted topics, whose partition directories have been removed.
     pub fn forget_deleted(&mut self, gone: &BTreeSet<Uuid>) {
-        self.both().for_each(|image| image.forget_deleted(gone));
+        self.images_mut().for_each(|image| image.forget_deleted(gone));
     }
 
     /// Whether a metadata transaction is open.
@@ -174,12 +174,12 @@ impl Replay {
 
     /// The current image and the one from before the open transaction. The end offset and the quorum state advance in
     /// both, because an abort does not roll them back.
-    fn both(&mut self) -> impl Iterator<Item = &mut MetadataImage> {
+    fn images_mut(&mut self) -> impl Iterator<Item = &mut MetadataImage> {
         std::iter::once(&mut self.image).chain(self.before.as_deref_mut())
     }
 
     fn advance(&mut self, next: i64) {
-        self.both().for_each(|image| image.advance(next));
+        self.images_mut().for_each(|image| image.advance(next));
     }
 
     fn apply(&mut self, batch: &BatchView<'_>) -> Result<(), ReplayError> {
@@ -194,14 +194,14 @@ impl Replay {
             let malformed = |error| ReplayError::Record { offset, error };
             if batch.is_control() {
                 let control = QuorumRecord::decode(record.key.unwrap_or_default(), value).map_err(malformed)?;
-                self.both().for_each(|image| image.quorum_mut().apply_control_record(&control, value));
+                self.images_mut().for_each(|image| image.quorum_mut().apply_control_record(&control, value));
             } else {
                 let record = MetadataRecord::decode(value).map_err(malformed)?;
                 self.apply_record(offset, record).map_err(|error| ReplayError::Apply { offset, error })?;
             }
         }
         if batch.leader_epoch() > self.image.quorum().epoch {
-            self.both().for_each(|image| image.quorum_mut().epoch = batch.leader_epoch());
+            self.images_mut().for_each(|image| image.quorum_mut().epoch = batch.leader_epoch());
         }
         Ok(())
     }

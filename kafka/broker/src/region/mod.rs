@@ -38,11 +38,11 @@ use std::sync::Arc;
 
 /// The minimum interval between two polls of the peer's metadata, in milliseconds. Each partition adds half a
 /// millisecond.
-const LOOK_MS: u64 = 1_000;
+const REFRESH_INTERVAL_MS: u64 = 1_000;
 /// The interval after a failure, or after a fetch has found that a leader changed.
-const LOOK_AGAIN_MS: u64 = 100;
+const REFRESH_BACKOFF_MS: u64 = 100;
 /// The interval while the peer rejects the requests, because it logs each rejection.
-const LOOK_REFUSED_MS: u64 = 5_000;
+const REFRESH_REFUSED_BACKOFF_MS: u64 = 5_000;
 /// How long a reported connection failure stands before another may replace it.
 const FAULT_MS: u64 = 15_000;
 /// The timeout for the peer's response, in milliseconds.
@@ -56,7 +56,7 @@ const STORED_BROKERS_MAX: usize = 32;
 #[derive(Debug)]
 pub(crate) enum RegionCall {
     /// A poll of the peer's metadata at this address.
-    Look(Address),
+    PeerMetadata(Address),
     /// With the [`Duties::run`] that made it.
     Duty(u64, Duty),
     Report,
@@ -143,13 +143,13 @@ pub(crate) struct Region {
     peer: Option<Arc<Peer>>,
     /// The values that `peer` was found by.
     named: (Option<String>, Option<String>),
-    /// When the last look ended, and the next one is due; never while one is under way.
-    looked_ms: u64,
+    /// When the last metadata refresh ended, and the next one is due; never while one is under way.
+    last_refresh_ms: u64,
     due_ms: u64,
     /// Selects the peer's address to poll next.
     turn: usize,
     /// The addresses at which a different cluster responds.
-    strangers: Vec<Address>,
+    wrong_cluster_addresses: Vec<Address>,
     duties: Duties,
     events: VecDeque<RegionEvent>,
     is_stopped: bool,
@@ -230,8 +230,8 @@ impl Peer {
 impl Region {
     /// Schedules a metadata refresh, after a fetch error that stale metadata may have caused.
     pub(crate) fn schedule_refresh(&mut self) {
-        if self.due_ms != u64::MAX && self.due_ms > self.looked_ms + LOOK_AGAIN_MS {
-            (self.due_ms, self.turn) = (self.looked_ms + LOOK_AGAIN_MS, self.turn + 1);
+        if self.due_ms != u64::MAX && self.due_ms > self.last_refresh_ms + REFRESH_BACKOFF_MS {
+            (self.due_ms, self.turn) = (self.last_refresh_ms + REFRESH_BACKOFF_MS, self.turn + 1);
         }
     }
 
@@ -267,7 +267,7 @@ impl Region {
             self.duties.offsets.due_ms = 0; // The report repeats it.
         }
         if is_other {
-            (self.peer, self.strangers) = (None, Vec::new());
+            (self.peer, self.wrong_cluster_addresses) = (None, Vec::new());
             self.events.push_back(RegionEvent::PeerResponded(None));
             cx.links.disconnect(&|_, channel| channel.is_between_regions());
         }
@@ -322,7 +322,7 @@ impl Region {
             let addresses = self.addresses(cx.image);
             let Some(to) = self.turn.checked_rem(addresses.len()).map(|at| &addresses[at]) else { return };
             self.due_ms = u64::MAX;
-            cx.call(to, Channel::Region, metadata_call(), RegionCall::Look(to.clone()));
+            cx.call(to, Channel::Region, metadata_call(), RegionCall::PeerMetadata(to.clone()));
         }
         if leads {
             self.decide_promotion(cx, timer);
@@ -342,7 +342,7 @@ impl Region {
         let duties = &self.duties;
         match about {
             RegionCall::Report => {}
-            RegionCall::Look(at) => self.looked(cx, &at, outcome),
+            RegionCall::PeerMetadata(at) => self.handle_peer_metadata(cx, &at, outcome),
             RegionCall::Duty(run, _) if run != duties.run || duties.is_outdated => {}
             RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(cx, &id, &topics, outcome),
             RegionCall::Duty(_, Duty::Clients(version)) => self.clients_answered(cx, version, outcome),
@@ -354,17 +354,17 @@ impl Region {
         }
     }
 
-    fn looked(&mut self, cx: &mut Context<'_>, at: &Address, outcome: &Outcome<impl Chunk>) {
+    fn handle_peer_metadata(&mut self, cx: &mut Context<'_>, at: &Address, outcome: &Outcome<impl Chunk>) {
         let now_ms = cx.now.mono_ms;
         let mut peer = outcome.read(MetadataResponse::decode).ok().as_ref().and_then(Peer::of);
         let is_wrong = |id: &str| {
             cx.image.region_value(PEER_ID).is_some_and(|meant| meant != id) || cx.image.cluster_id() == Some(id)
         };
         if peer.is_some() {
-            self.strangers.retain(|known| known != at);
+            self.wrong_cluster_addresses.retain(|known| known != at);
         }
         if let Some(other) = peer.take_if(|peer| is_wrong(&peer.cluster_id)) {
-            self.strangers.push(at.clone());
+            self.wrong_cluster_addresses.push(at.clone());
             self.peer = None;
             self.events.push_back(RegionEvent::PeerResponded(None));
             self.events.push_back(RegionEvent::LeadersChanged);
@@ -372,7 +372,7 @@ impl Region {
             cx.note_trouble(Some(format!("{host}:{port} belongs to cluster {id}, which is not the other region")));
         }
         let fault = cx.links.fault(at).map(|fault| format!("{at} cannot be reached: {fault}"));
-        let pause_ms = if fault.is_some() { LOOK_REFUSED_MS } else { LOOK_AGAIN_MS };
+        let pause_ms = if fault.is_some() { REFRESH_REFUSED_BACKOFF_MS } else { REFRESH_BACKOFF_MS };
         // Each is a record of the metadata log, so addresses that fail in turn replace one another only slowly.
         let is_stale = now_ms >= self.duties.fault_stale_ms;
         let reported = cx.image.region_value(TROUBLE).unwrap_or_default();
@@ -383,14 +383,14 @@ impl Region {
             cx.note_trouble(fault);
         }
 
-        self.looked_ms = now_ms;
+        self.last_refresh_ms = now_ms;
         let Some(peer) = peer.filter(|_| cx.image.region_role() != RegionRole::First) else {
             (self.due_ms, self.turn) = (now_ms + pause_ms, self.turn + 1);
             // After an outage a connection that has waited through it would be slow to try again.
             return cx.links.disconnect(&|to, channel| channel.is_between_regions() && to == at);
         };
         let partitions: usize = peer.topics.values().map(|topic| topic.leaders.len()).sum();
-        self.due_ms = now_ms + LOOK_MS + partitions as u64 / 2;
+        self.due_ms = now_ms + REFRESH_INTERVAL_MS + partitions as u64 / 2;
         self.events.push_back(RegionEvent::PeerResponded(Some(now_ms)));
         if self.peer.as_deref() != Some(&peer) {
             self.events.push_back(RegionEvent::LeadersChanged);

@@ -34,7 +34,7 @@ impl Region {
             return;
         }
         let mut addresses = self.addresses(cx.image);
-        addresses.retain(|to| !self.strangers.contains(to));
+        addresses.retain(|to| !self.wrong_cluster_addresses.contains(to));
         if self.duties.promotion.is_none() {
             // An earlier attempt's connection may be stuck in authentication, where a running primary looks silent.
             cx.links.disconnect(&|_, channel| channel == Channel::RegionQuorum);

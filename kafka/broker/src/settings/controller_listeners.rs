@@ -44,7 +44,7 @@ impl BrokerSettings {
     /// The name of the controller listener that accepted a connection at `local`.
     pub(crate) fn controller_listener_at(&self, local: SocketAddr) -> &str {
         let accepted = ControllerListener::additional(&self.statics).find(|(_, listener)| {
-            ListenerSettings { name: String::new(), bind: listener.bind, advertised: None }.took(local, &[])
+            ListenerSettings { name: String::new(), bind: listener.bind, advertised: None }.accepted_at(local, &[])
         });
         accepted.map_or(self.cluster().controller_listener_name.as_str(), |(name, _)| name)
     }

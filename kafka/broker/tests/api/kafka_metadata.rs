@@ -157,5 +157,5 @@ fn the_first_segment_turns_any_prefix_of_kafkas_log_into_the_served_image() {
             assert_eq!((image.quorum().epoch, image.clients()), (batch.leader_epoch() + 1, target.clients()));
         }
     }
-    assert!(first_segment::may_go_on(&kafka, 1) && !first_segment::may_go_on(&kafka, 2));
+    assert!(first_segment::can_append(&kafka, 1) && !first_segment::can_append(&kafka, 2));
 }

@@ -1,7 +1,7 @@
 //! The tables in `docs/configuration.md` match the code. If this breaks, the page is stale, and `cargo xtask fix`
 //! regenerates it.
 
-use broker::config::broker::{BrokerKey, Fate, Scope, dynamic, is_of_protection, keys};
+use broker::config::broker::{BrokerKey, KeySupport, Scope, dynamic, is_of_protection, keys};
 use broker::config::{client_metrics, group, topic};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -43,7 +43,7 @@ fn tables() -> String {
         "Broker: Kafka's keys that have an effect",
         "",
         &["key", "default", "change", "what it does"],
-        keys().filter(|key| key.fate == Fate::Used && !is_own(key)).map(with_effect),
+        keys().filter(|key| key.fate == KeySupport::Used && !is_own(key)).map(with_effect),
     );
     section(
         &mut page,
@@ -51,12 +51,12 @@ fn tables() -> String {
         "No class is loaded. The Kafka classes listed here are [built in](security.md); any other fails startup.",
         &["key", "accepted values"],
         keys().filter_map(|key| match key.fate {
-            Fate::BuiltIn(classes) => {
+            KeySupport::BuiltIn(classes) => {
                 let classes =
                     Vec::from_iter(classes.iter().map(|class| code(class.rsplit('.').next().unwrap_or(class))));
                 Some(vec![code(key.name), if classes.is_empty() { "none".to_owned() } else { classes.join(", ") }])
             }
-            Fate::Used | Fate::Notice(_) | Fate::Refused(_) => None,
+            KeySupport::Used | KeySupport::Notice(_) | KeySupport::Refused(_) => None,
         }),
     );
     section(
@@ -91,8 +91,8 @@ fn tables() -> String {
         "They are accepted, and those that are set are logged at startup.",
         &["key", "why it has no effect"],
         keys().filter_map(|key| match key.fate {
-            Fate::Notice(why) => Some(vec![code(key.name), sentence(why)]),
-            Fate::Used | Fate::BuiltIn(_) | Fate::Refused(_) => None,
+            KeySupport::Notice(why) => Some(vec![code(key.name), sentence(why)]),
+            KeySupport::Used | KeySupport::BuiltIn(_) | KeySupport::Refused(_) => None,
         }),
     );
     section(
@@ -101,8 +101,10 @@ fn tables() -> String {
         "Only the default is accepted.",
         &["key", "default", "why another value is refused"],
         keys().filter_map(|key| match key.fate {
-            Fate::Refused(why) => Some(vec![code(key.name), code(key.default.unwrap_or_default()), sentence(why)]),
-            Fate::Used | Fate::BuiltIn(_) | Fate::Notice(_) => None,
+            KeySupport::Refused(why) => {
+                Some(vec![code(key.name), code(key.default.unwrap_or_default()), sentence(why)])
+            }
+            KeySupport::Used | KeySupport::BuiltIn(_) | KeySupport::Notice(_) => None,
         }),
     );
     page

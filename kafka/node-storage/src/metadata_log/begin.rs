@@ -140,7 +140,7 @@ async fn in_kafkas_place(io: &Io, data_dirs: &[PathBuf], settings: &BrokerSettin
     // Before Kafka 3.7 a snapshot names neither voters nor controllers.
     let state = log::read_whole(io, &dir.join("quorum-state"), FILE_BYTES_MAX).await.unwrap_or_default();
     let has_others = named_nodes(&String::from_utf8_lossy(&state)).any(|id| id != settings.node_id);
-    if has_others || ![&kafka, &formatted].into_iter().all(|log| first_segment::may_go_on(log, settings.node_id)) {
+    if has_others || ![&kafka, &formatted].into_iter().all(|log| first_segment::can_append(log, settings.node_id)) {
         return Err(left_alone("it belongs to a multi-node cluster, or its version is outside Kafka 3.3 to 4.4"));
     }
     Ok(kafka)

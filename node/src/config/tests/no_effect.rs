@@ -100,7 +100,7 @@ fn a_setting_without_effect_on_this_node_is_reported() {
 /// start.
 #[test]
 fn every_key_is_read_or_reported() {
-    use table::Fate;
+    use table::KeySupport;
     /// The prefixes of keys whose names the code builds at run time, each with the source text that builds them.
     const COMPOSED: [(&str, &str); 3] = [
         ("sasl.oauthbearer.jwks.endpoint.", "\"sasl.oauthbearer.jwks.endpoint.{key}\""),
@@ -137,14 +137,14 @@ fn every_key_is_read_or_reported() {
     for key in table::keys() {
         let set = |value: &str| file(&format!("listeners=PLAINTEXT://127.0.0.1:1\n{}={value}", key.name));
         match key.fate {
-            Fate::Used => {
+            KeySupport::Used => {
                 let is_composed =
                     COMPOSED.iter().any(|(prefix, part)| key.name.starts_with(prefix) && code.contains(part));
                 let is_read =
                     code.contains(&format!("\"{}\"", key.name)) || is_composed || key.name == PER_IP_OVERRIDES;
                 assert!(is_read, "no code reads {}: implement it, or list it as unused with the reason", key.name);
             }
-            Fate::Notice(_) => {
+            KeySupport::Notice(_) => {
                 let config = key
                     .default
                     .into_iter()
@@ -153,7 +153,7 @@ fn every_key_is_read_or_reported() {
                     .find_map(|it| set(it).ok());
                 assert_eq!(notices_for(&config.expect(key.name), key.name).len(), 1, "{}", key.name);
             }
-            Fate::BuiltIn(_) | Fate::Refused(_) => {
+            KeySupport::BuiltIn(_) | KeySupport::Refused(_) => {
                 let is_reported = |config: Config| !notices_for(&config, key.name).is_empty();
                 let others = ["a.B", "7", "true", "false"].into_iter().filter(|it| Some(*it) != key.default);
                 assert!(others.filter_map(|it| set(it).ok()).all(is_reported), "{}", key.name);

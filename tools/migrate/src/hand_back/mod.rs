@@ -233,7 +233,7 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, HandBack
     };
     let voters = target.voters.as_ref().map(|voters| match voters {
         Voters::InFile | Voters::Others(_) => QuorumState::default(),
-        Voters::InLog(name, host, port) => QuorumState::alone(identity.node_id, metadata.id, name, host, *port),
+        Voters::InLog(name, host, port) => QuorumState::single_voter(identity.node_id, metadata.id, name, host, *port),
     });
     let statics: Values = target.statics.clone().into_iter().collect_map();
     let settings = Arc::new(BrokerSettings::new(identity.node_id, Vec::new(), statics));

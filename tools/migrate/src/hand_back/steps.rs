@@ -17,7 +17,7 @@ pub use crate::compat::in_steps::*;
 
 use super::HandBackError;
 use broker::controller::plan::listed;
-use broker::hand_back::{HandBack, Lies, bootstrap};
+use broker::hand_back::{HandBack, LogPlacement, bootstrap};
 use broker::metadata::MetadataImage;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
@@ -453,9 +453,9 @@ async fn write_metadata(
     let id_of = |dir: &Path| job.folders.iter().find(|folder| folder.path == dir).map(|folder| folder.id);
     let placements = logs.iter().filter_map(|log| {
         let directory = id_of(log.found.name.data_dir())?;
-        Some(((Uuid(log.found.uid?), log.found.partition), Lies { directory, leader_epoch: log.leader_epoch }))
+        Some(((Uuid(log.found.uid?), log.found.partition), LogPlacement { directory, leader_epoch: log.leader_epoch }))
     });
-    let placements: BTreeMap<(Uuid, i32), Lies> = placements.collect_map();
+    let placements: BTreeMap<(Uuid, i32), LogPlacement> = placements.collect_map();
     let kafka = known.kafka.clone().unwrap_or_default();
     let directories: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
     let (mut quorum, mut end) = match &known.kafka {

@@ -4,14 +4,17 @@
 //! An unknown key is stored, as in Kafka, where plug-ins have their own keys and tools may rely on that. Its value is
 //! treated as sensitive.
 
-use super::{BrokerKey, Scope, Standing, base, find, is_of_protection, judge};
+use super::{BrokerKey, Scope, SettingStatus, base, classify, find, is_of_protection};
 use crate::config::layers::Values;
 use crate::config::value::{InvalidValue, words_of};
 use std::net::IpAddr;
 
+#[doc(hidden)]
+pub use crate::compat::in_dynamic::*;
+
 /// The target of a dynamic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whose {
+pub enum BrokerTarget {
     /// One broker.
     One,
     /// All brokers.
@@ -30,7 +33,7 @@ pub const AT_START: &[&str] = &["config.providers", "listeners", "listener.secur
 pub const UNKNOWN_MAX: usize = 1_000;
 
 /// Checks all values that are to be set at run time.
-pub fn validate(values: &Values, whose: Whose) -> Result<(), InvalidValue> {
+pub fn validate(values: &Values, target: BrokerTarget) -> Result<(), InvalidValue> {
     let known = values.keys().filter_map(|name| find(name));
     refuse_all(known.clone().filter(|key| key.scope == Scope::Fixed), "Cannot update these configs dynamically")?;
     let of_listeners = known.clone().filter(|key| key.name.starts_with("ssl."));
@@ -38,7 +41,7 @@ pub fn validate(values: &Values, whose: Whose) -> Result<(), InvalidValue> {
         of_listeners,
         "These security configs can be dynamically updated only per-listener using the listener prefix",
     )?;
-    if whose == Whose::All {
+    if target == BrokerTarget::All {
         let of_stores = values.keys().filter(|name| is_of_stores(name)).filter_map(|name| base(name));
         let of_one = known.chain(of_stores).filter(|key| key.scope == Scope::Broker);
         refuse_all(of_one, "Cannot update these configs at default cluster level, broker id must be specified")?;
@@ -76,14 +79,14 @@ fn validate_one(name: &str, value: &str) -> Result<(), InvalidValue> {
     let is_read_at_start = AT_START.contains(&name)
         || name.starts_with("config.providers")
         || base(name).is_some_and(|key| is_of_protection(key.name));
-    match judge(name, value)? {
-        Standing::Refused(why) => refused(why),
-        Standing::Notice(why) if find(name).is_none() && base(name).is_some() => refused(why),
-        Standing::Unknown | Standing::Historic(_) => Ok(()),
-        Standing::Used if is_of_stores(name) => Ok(()),
-        Standing::Used if is_read_at_start => refused("it is read when the broker starts"),
-        Standing::Used if name == PER_IP_OVERRIDES => per_ip_overrides(value).map(drop),
-        Standing::Used | Standing::Notice(_) => Ok(()),
+    match classify(name, value)? {
+        SettingStatus::Refused(why) => refused(why),
+        SettingStatus::Notice(why) if find(name).is_none() && base(name).is_some() => refused(why),
+        SettingStatus::Unknown | SettingStatus::Historic(_) => Ok(()),
+        SettingStatus::Used if is_of_stores(name) => Ok(()),
+        SettingStatus::Used if is_read_at_start => refused("it is read when the broker starts"),
+        SettingStatus::Used if name == PER_IP_OVERRIDES => per_ip_overrides(value).map(drop),
+        SettingStatus::Used | SettingStatus::Notice(_) => Ok(()),
     }
 }
 
@@ -116,14 +119,14 @@ pub fn per_ip_overrides(value: &str) -> Result<Vec<(String, usize)>, InvalidValu
 mod tests {
     use super::*;
 
-    fn check(whose: Whose, pairs: &[(&str, &str)], expect: Result<(), &str>) {
-        let got = validate(&crate::testing::values(pairs), whose).map_err(|refusal| refusal.message);
+    fn check(target: BrokerTarget, pairs: &[(&str, &str)], expect: Result<(), &str>) {
+        let got = validate(&crate::testing::values(pairs), target).map_err(|refusal| refusal.message);
         assert_eq!(got, expect.map_err(str::to_owned), "{pairs:?}");
     }
 
     #[test]
     fn what_changes_at_run_time_and_what_does_not() {
-        use Whose::{All, One};
+        use BrokerTarget::{All, One};
         check(One, &[("log.retention.ms", "5")], Ok(()));
         check(All, &[("log.retention.ms", "5"), ("num.io.threads", "5")], Ok(()));
         let fixed = "Cannot update these configs dynamically: [auto.create.topics.enable, num.partitions]";
@@ -158,7 +161,7 @@ mod tests {
     #[test]
     fn names_that_nobody_knows_are_bounded() {
         let many = |count: usize| (0..count).map(|n| (format!("my.{n}"), "x".to_owned())).collect::<Values>();
-        assert_eq!(validate(&many(UNKNOWN_MAX), Whose::One), Ok(()));
-        assert!(validate(&many(UNKNOWN_MAX + 1), Whose::One).is_err());
+        assert_eq!(validate(&many(UNKNOWN_MAX), BrokerTarget::One), Ok(()));
+        assert!(validate(&many(UNKNOWN_MAX + 1), BrokerTarget::One).is_err());
     }
 }

@@ -15,6 +15,9 @@ mod tests;
 use super::value::{InvalidValue, Kind, Rule, check};
 use std::str::FromStr;
 
+#[doc(hidden)]
+pub use crate::compat::in_config_broker::*;
+
 /// Followed by a key, among the static settings: its default, where that depends on the host. DescribeConfigs and the
 /// memory limits read these.
 pub(crate) const HOST_DEFAULT_PREFIX: &str = "internal.host.default.";
@@ -32,7 +35,7 @@ pub enum Scope {
 
 /// How Ringlog handles a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum KeySupport {
     /// It has an effect.
     Used,
     /// It names a Java class. The behaviour of these Kafka classes is built in, and any other class fails startup.
@@ -57,7 +60,7 @@ pub struct BrokerKey {
     /// Its dynamic update mode.
     pub scope: Scope,
     /// How Ringlog handles it.
-    pub fate: Fate,
+    pub fate: KeySupport,
     /// What it is for.
     pub about: &'static str,
 }
@@ -67,11 +70,11 @@ impl BrokerKey {
     pub fn doc(&self) -> String {
         let about = self.about;
         match self.fate {
-            Fate::Used => about.to_owned(),
-            Fate::BuiltIn([]) => format!("{about} No class is accepted: {}.", why::NO_CLASS),
-            Fate::BuiltIn(classes) => format!("{about} Only Kafka's own is accepted: {}.", classes.join(", ")),
-            Fate::Notice(why) => format!("{about} Without effect here: {why}."),
-            Fate::Refused(why) => format!("{about} Only the default is accepted: {why}."),
+            KeySupport::Used => about.to_owned(),
+            KeySupport::BuiltIn([]) => format!("{about} No class is accepted: {}.", why::NO_CLASS),
+            KeySupport::BuiltIn(classes) => format!("{about} Only Kafka's own is accepted: {}.", classes.join(", ")),
+            KeySupport::Notice(why) => format!("{about} Without effect here: {why}."),
+            KeySupport::Refused(why) => format!("{about} Only the default is accepted: {why}."),
         }
     }
 }
@@ -161,7 +164,7 @@ pub fn synonyms(name: &'static str) -> &'static [&'static str] {
 
 /// How Ringlog handles one configured key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum SettingStatus {
     /// It has an effect, or matches what Ringlog does anyway.
     Used,
     /// It has no effect, for this reason.
@@ -175,24 +178,26 @@ pub enum Standing {
 }
 
 /// Classifies one setting. Fails if the value is invalid for the key.
-pub fn judge(name: &str, value: &str) -> Result<Standing, InvalidValue> {
+pub fn classify(name: &str, value: &str) -> Result<SettingStatus, InvalidValue> {
     let is_per_listener = |key: &&BrokerKey| is_of_protection(key.name) || key.name == "max.connections";
     let Some(key) = find(name).or_else(|| base(name).filter(is_per_listener)) else {
-        return Ok(judge_others(name));
+        return Ok(classify_unknown_key(name));
     };
     let value = value.trim();
     let free = matches!(key.kind, Kind::String | Kind::List | Kind::Class | Kind::Password);
     if free && value.is_empty() && key.default.unwrap_or_default().is_empty() {
-        return Ok(Standing::Used);
+        return Ok(SettingStatus::Used);
     }
     check(name, key.kind, key.rule, value)?;
     Ok(match key.fate {
-        Fate::Used => Standing::Used,
-        Fate::Notice(why) => Standing::Notice(why),
-        Fate::BuiltIn(classes) if classes.contains(&value) => Standing::Used,
-        Fate::BuiltIn(_) => Standing::Refused(why::NO_CLASS),
-        Fate::Refused(_) if key.default.is_some_and(|default| value.eq_ignore_ascii_case(default)) => Standing::Used,
-        Fate::Refused(why) => Standing::Refused(why),
+        KeySupport::Used => SettingStatus::Used,
+        KeySupport::Notice(why) => SettingStatus::Notice(why),
+        KeySupport::BuiltIn(classes) if classes.contains(&value) => SettingStatus::Used,
+        KeySupport::BuiltIn(_) => SettingStatus::Refused(why::NO_CLASS),
+        KeySupport::Refused(_) if key.default.is_some_and(|default| value.eq_ignore_ascii_case(default)) => {
+            SettingStatus::Used
+        }
+        KeySupport::Refused(why) => SettingStatus::Refused(why),
     })
 }
 
@@ -207,29 +212,29 @@ pub fn is_of_protection(key: &str) -> bool {
 const OF_CLIENTS: [&str; 2] = ["sasl.mechanism", "sasl.oauthbearer.header.urlencode"];
 
 /// Classifies a name that is not in the table: a member of a family of names, or a key of Kafka before 4.0.
-fn judge_others(name: &str) -> Standing {
+fn classify_unknown_key(name: &str) -> SettingStatus {
     let of_listener = name.strip_prefix("listener.name.").unwrap_or_default();
     let is_named =
         |key: &&str| name == *key || of_listener.strip_suffix(key).is_some_and(|prefix| prefix.ends_with('.'));
     if OF_CLIENTS.iter().any(is_named) {
-        Standing::Notice(why::CLIENTS)
+        SettingStatus::Notice(why::CLIENTS)
     } else if of_listener.contains("ssl.")
         || of_listener.contains("sasl.")
         || name.starts_with("ssl.")
         || name.starts_with("sasl.")
     {
-        Standing::Refused(why::NO_SUCH_PROTECTION)
+        SettingStatus::Refused(why::NO_SUCH_PROTECTION)
     } else if name.starts_with("config.providers.") {
-        Standing::Used
+        SettingStatus::Used
     } else if !of_listener.is_empty() {
-        Standing::Notice("per-listener settings have no effect yet")
+        SettingStatus::Notice("per-listener settings have no effect yet")
     } else if name.starts_with("rsm.config.") {
-        Standing::Notice(why::REMOTE_PLUGIN)
+        SettingStatus::Notice(why::REMOTE_PLUGIN)
     } else if name.starts_with("rlmm.config.") {
-        Standing::Notice(why::MANIFESTS)
+        SettingStatus::Notice(why::MANIFESTS)
     } else if let Some(replaced) = history::find(name) {
-        Standing::Historic(replaced)
+        SettingStatus::Historic(replaced)
     } else {
-        Standing::Unknown
+        SettingStatus::Unknown
     }
 }

@@ -76,7 +76,7 @@ fn every_expected_key_is_there_once() {
 fn every_synonym_of_a_topic_key_is_a_broker_key() {
     for synonym in topic::KEYS.iter().flat_map(|key| key.synonyms) {
         let key = find(synonym.key);
-        assert!(key.is_some_and(|key| key.fate == Fate::Used), "{}", synonym.key);
+        assert!(key.is_some_and(|key| key.fate == KeySupport::Used), "{}", synonym.key);
     }
 }
 
@@ -84,8 +84,12 @@ fn every_synonym_of_a_topic_key_is_a_broker_key() {
 fn defaults_stand_as_they_are() {
     for key in keys() {
         let Some(default) = key.default else { continue };
-        let standing = judge(key.name, default);
-        assert!(matches!(standing, Ok(Standing::Used | Standing::Notice(_))), "{}={default}: {standing:?}", key.name);
+        let status = classify(key.name, default);
+        assert!(
+            matches!(status, Ok(SettingStatus::Used | SettingStatus::Notice(_))),
+            "{}={default}: {status:?}",
+            key.name
+        );
     }
 }
 
@@ -103,43 +107,51 @@ fn every_key_has_a_sentence_of_its_own() {
 #[test]
 fn standings() {
     for (name, value, expect) in [
-        ("num.partitions", "3", Standing::Used),
-        ("num.io.threads", "8", Standing::Notice(why::THREADS)),
-        ("ssl.keystore.location", "/k", Standing::Used),
-        ("ssl.client.auth", "required", Standing::Used),
-        ("sasl.enabled.mechanisms", "PLAIN", Standing::Used),
-        ("sasl.enabled.mechanisms", "GSSAPI", Standing::Used),
-        ("listener.name.out.scram-sha-256.sasl.jaas.config", "x", Standing::Used),
-        ("listener.name.out.ssl.keystore.location", "x", Standing::Used),
-        ("authorizer.class.name", "org.example.Authorizer", Standing::Refused(why::NO_CLASS)),
-        ("listener.name.out.plain.sasl.server.callback.handler.class", "my.Ldap", Standing::Refused(why::NO_CLASS)),
-        ("ssl.client.auht", "required", Standing::Refused(why::NO_SUCH_PROTECTION)),
-        ("sasl.mechanism", "PLAIN", Standing::Notice(why::CLIENTS)),
-        ("listener.name.out.oauthbearer.sasl.oauthbearer.header.urlencode", "true", Standing::Notice(why::CLIENTS)),
-        ("sasl.mechanisms", "PLAIN", Standing::Refused(why::NO_SUCH_PROTECTION)),
-        ("authorizer.class.name", "", Standing::Used),
-        ("remote.log.storage.manager.class.name", "org.example.S3", Standing::Notice(why::REMOTE_PLUGIN)),
-        ("remote.log.storage.system.enable", "false", Standing::Used),
-        ("create.topic.policy.class.name", "org.example.P", Standing::Refused(why::NO_POLICY)),
-        ("config.providers", "file", Standing::Used),
-        ("security.inter.broker.protocol", "SSL", Standing::Used),
-        ("security.inter.broker.protocol", "SASL_PLAINTEXT", Standing::Used),
-        ("group.consumer.migration.policy", "UPGRADE", Standing::Used),
-        ("num.partition", "3", Standing::Unknown),
-        ("log.retention.hour", "3", Standing::Unknown),
-        ("completely.different.thing.of.mine", "3", Standing::Unknown),
+        ("num.partitions", "3", SettingStatus::Used),
+        ("num.io.threads", "8", SettingStatus::Notice(why::THREADS)),
+        ("ssl.keystore.location", "/k", SettingStatus::Used),
+        ("ssl.client.auth", "required", SettingStatus::Used),
+        ("sasl.enabled.mechanisms", "PLAIN", SettingStatus::Used),
+        ("sasl.enabled.mechanisms", "GSSAPI", SettingStatus::Used),
+        ("listener.name.out.scram-sha-256.sasl.jaas.config", "x", SettingStatus::Used),
+        ("listener.name.out.ssl.keystore.location", "x", SettingStatus::Used),
+        ("authorizer.class.name", "org.example.Authorizer", SettingStatus::Refused(why::NO_CLASS)),
+        (
+            "listener.name.out.plain.sasl.server.callback.handler.class",
+            "my.Ldap",
+            SettingStatus::Refused(why::NO_CLASS),
+        ),
+        ("ssl.client.auht", "required", SettingStatus::Refused(why::NO_SUCH_PROTECTION)),
+        ("sasl.mechanism", "PLAIN", SettingStatus::Notice(why::CLIENTS)),
+        (
+            "listener.name.out.oauthbearer.sasl.oauthbearer.header.urlencode",
+            "true",
+            SettingStatus::Notice(why::CLIENTS),
+        ),
+        ("sasl.mechanisms", "PLAIN", SettingStatus::Refused(why::NO_SUCH_PROTECTION)),
+        ("authorizer.class.name", "", SettingStatus::Used),
+        ("remote.log.storage.manager.class.name", "org.example.S3", SettingStatus::Notice(why::REMOTE_PLUGIN)),
+        ("remote.log.storage.system.enable", "false", SettingStatus::Used),
+        ("create.topic.policy.class.name", "org.example.P", SettingStatus::Refused(why::NO_POLICY)),
+        ("config.providers", "file", SettingStatus::Used),
+        ("security.inter.broker.protocol", "SSL", SettingStatus::Used),
+        ("security.inter.broker.protocol", "SASL_PLAINTEXT", SettingStatus::Used),
+        ("group.consumer.migration.policy", "UPGRADE", SettingStatus::Used),
+        ("num.partition", "3", SettingStatus::Unknown),
+        ("log.retention.hour", "3", SettingStatus::Unknown),
+        ("completely.different.thing.of.mine", "3", SettingStatus::Unknown),
     ] {
-        assert_eq!(judge(name, value), Ok(expect), "{name}");
+        assert_eq!(classify(name, value), Ok(expect), "{name}");
     }
     for historic in
         ["zookeeper.connect", "inter.broker.protocol.version", "port", "password.encoder.secret", "confluent.x"]
     {
-        assert!(matches!(judge(historic, "x"), Ok(Standing::Historic(_))), "{historic}");
+        assert!(matches!(classify(historic, "x"), Ok(SettingStatus::Historic(_))), "{historic}");
     }
     for (name, value) in
         [("num.partitions", "0"), ("num.io.threads", "many"), ("log.segment.bytes", "10"), ("node.id", "")]
     {
-        assert!(judge(name, value).is_err(), "{name}={value}");
+        assert!(classify(name, value).is_err(), "{name}={value}");
     }
 }
 

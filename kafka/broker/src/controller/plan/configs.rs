@@ -7,7 +7,7 @@ use super::features::MIN_ISR;
 use super::{Plan, Rejection, internal};
 use crate::config::alter::{self, Keys, NotAList, Step};
 use crate::config::balancer::STATE_KEYS;
-use crate::config::broker::dynamic::{self, Whose};
+use crate::config::broker::dynamic::{self, BrokerTarget};
 use crate::config::client_metrics::{self, Fault};
 use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
@@ -124,8 +124,8 @@ impl Plan {
         // A value that Kafka or an earlier release stored must not block changes of other keys.
         let mut changed = values.clone();
         changed.retain(|key, value| before.get(key) != Some(value));
-        let validate_broker = |whose| {
-            dynamic::validate(&changed, whose).map_err(as_invalid_request)?;
+        let validate_broker = |broker_target| {
+            dynamic::validate(&changed, broker_target).map_err(as_invalid_request)?;
             if values.len() > before.len() {
                 dynamic::validate_count(values).map_err(as_invalid_request)
             } else {
@@ -171,9 +171,9 @@ impl Plan {
             ConfigResource::Broker(_) if changed.keys().any(|key| key.starts_with("remote.log.backup.")) => {
                 Err(invalid_request("remote.log.backup.* applies to the whole cluster; set it for the default broker."))
             }
-            ConfigResource::Broker(_) => validate_broker(Whose::One),
+            ConfigResource::Broker(_) => validate_broker(BrokerTarget::One),
             ConfigResource::AllBrokers => {
-                validate_broker(Whose::All)?;
+                validate_broker(BrokerTarget::All)?;
                 self.check_balancer_state(&changed)?;
                 self.check_backup(&changed)?;
                 self.check_region(values)

@@ -1,8 +1,8 @@
 //! Selects the dynamic configuration that is taken over from Kafka: whatever this broker would accept from a client.
 //! The rest is logged.
 
-use crate::config::broker::dynamic::{self, Whose};
-use crate::config::broker::{Standing, judge};
+use crate::config::broker::dynamic::{self, BrokerTarget};
+use crate::config::broker::{SettingStatus, classify};
 use crate::config::resource::ResourceType;
 use crate::config::{Layers, Values, client_metrics, group, remote, topic};
 use crate::metadata::MetadataImage;
@@ -54,12 +54,12 @@ pub(super) fn of_topic(kafka: &MetadataImage, name: &str, dropped: &mut Dropped)
 /// The configuration of one broker, or the cluster-wide default if `broker` is empty. Dropped values are not logged,
 /// because some are secrets.
 pub(super) fn of_broker(kafka: &MetadataImage, broker: &str, dropped: &mut Dropped) -> Values {
-    let whose = if broker.is_empty() { Whose::All } else { Whose::One };
+    let target = if broker.is_empty() { BrokerTarget::All } else { BrokerTarget::One };
     let mut values = kafka.configs(ResourceType::Broker, broker).cloned().unwrap_or_default();
     values.retain(|key, value| {
         let one = Values::from([(key.clone(), value.clone())]);
-        let is_taken = dynamic::validate(&one, whose).is_ok();
-        if !is_taken || matches!(judge(key, value), Ok(Standing::Notice(_) | Standing::Historic(_))) {
+        let is_taken = dynamic::validate(&one, target).is_ok();
+        if !is_taken || matches!(classify(key, value), Ok(SettingStatus::Notice(_) | SettingStatus::Historic(_))) {
             dropped.note(key.clone());
         }
         is_taken

@@ -155,7 +155,7 @@ pub fn shared_image(private: MetadataImage) -> Option<MetadataImage> {
     let (at, directory) =
         (&cluster.controller.as_ref()?.advertised, cluster.directory_ids.get(cluster.metadata_directory)?);
     let mut quorum =
-        QuorumState::alone(settings.node_id, *directory, &cluster.controller_listener_name, &at.host, at.port);
+        QuorumState::single_voter(settings.node_id, *directory, &cluster.controller_listener_name, &at.host, at.port);
     quorum.epoch = private.quorum().epoch;
 
     // Features that were inherited from Kafka have had no effect here, and no new node could register with them.

@@ -70,7 +70,7 @@ impl Describe<'_> {
     /// The configured values of these broker keys, followed by their defaults. If the first key has neither a value nor
     /// a default, all defaults are left out, because those of its fallback keys would mislead.
     fn synonyms_of(&self, names: &[&'static str], kind: Kind) -> Vec<Synonym> {
-        let configured = self.image.layers().said(names.iter().copied());
+        let configured = self.image.layers().configured_values(names.iter().copied());
         let mut synonyms: Vec<Synonym> =
             configured.map(|(name, value, source)| synonym(name, &shown(kind, value), source)).collect();
         let defaults = names.iter().filter_map(|name| Some((*name, effective_configs::default(self.image, name)?)));
@@ -178,14 +178,14 @@ impl Describe<'_> {
     /// If only one of `node.id` and `broker.id` is set, the other gets a synonym with the same value and source.
     fn id_alias(&self, key: &BrokerKey, value: &Option<String>) -> Option<Synonym> {
         let is_id = matches!(key.name, "node.id" | "broker.id");
-        let is_configured = self.image.layers().said([key.name].into_iter()).next().is_some();
+        let is_configured = self.image.layers().configured_values([key.name].into_iter()).next().is_some();
         let source = self.source_of_id();
         let value = value.as_ref().filter(|_| is_id && !is_configured && source != Source::Default)?;
         Some(synonym(key.name, value, source))
     }
 
     fn source_of_id(&self) -> Source {
-        let configured = self.image.layers().said(["node.id", "broker.id"].into_iter()).next();
+        let configured = self.image.layers().configured_values(["node.id", "broker.id"].into_iter()).next();
         configured.map_or(Source::Default, |(_, _, source)| source)
     }
 

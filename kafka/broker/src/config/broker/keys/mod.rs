@@ -24,7 +24,7 @@ mod tiered;
 mod tls;
 mod transactions;
 
-use super::{BrokerKey, Fate, Scope};
+use super::{BrokerKey, KeySupport, Scope};
 use crate::config::value::{Kind, Rule};
 
 /// All families.
@@ -63,25 +63,25 @@ struct Row {
 impl Row {
     /// It has an effect.
     const fn used(self, about: &'static str) -> BrokerKey {
-        self.becomes(Fate::Used, about)
+        self.with_support(KeySupport::Used, about)
     }
 
     /// It may name these classes, whose work is built in.
     const fn built_in(self, classes: &'static [&'static str], about: &'static str) -> BrokerKey {
-        self.becomes(Fate::BuiltIn(classes), about)
+        self.with_support(KeySupport::BuiltIn(classes), about)
     }
 
     /// It is accepted but has no effect, for this reason.
     const fn unused(self, why: &'static str, about: &'static str) -> BrokerKey {
-        self.becomes(Fate::Notice(why), about)
+        self.with_support(KeySupport::Notice(why), about)
     }
 
     /// Any value but the default fails startup, for this reason.
     const fn refused(self, why: &'static str, about: &'static str) -> BrokerKey {
-        self.becomes(Fate::Refused(why), about)
+        self.with_support(KeySupport::Refused(why), about)
     }
 
-    const fn becomes(self, fate: Fate, about: &'static str) -> BrokerKey {
+    const fn with_support(self, fate: KeySupport, about: &'static str) -> BrokerKey {
         let Self { name, kind, rule, default, scope } = self;
         BrokerKey { name, kind, rule, default, scope, fate, about }
     }

@@ -1,6 +1,6 @@
-//! What the broker's machines know of the static configuration: identity, listeners, and the keys they act on, typed.
+//! The broker's typed static configuration: its identity, its listeners, and the settings that it acts on.
 //!
-//! Keys that other crates act on (threads, sockets, log folders) are read by the `node` crate.
+//! Settings for other crates (threads, sockets, log directories) are read by the `node` crate.
 
 mod cluster;
 mod controller_listeners;
@@ -25,23 +25,23 @@ use std::net::{IpAddr, SocketAddr};
 pub struct ListenerSettings {
     /// Its name, in upper case.
     pub name: String,
-    /// Where it listens; port 0 lets the system choose.
+    /// The bind address. With port 0 the operating system chooses the port.
     pub bind: SocketAddr,
-    /// What Metadata answers, when that differs from where it listens. An empty host and port 0 are those that the client
-    /// reached.
+    /// The host and port advertised in Metadata responses, if they differ from the bind address. An empty host or port
+    /// 0 stands for the host or port that the client connected to.
     pub advertised: Option<(String, u16)>,
 }
 
 impl ListenerSettings {
-    /// Host and port to be told to a client that reached this listener at `local`.
+    /// The host and port to advertise to a client that connected to this listener at `local`.
     pub fn endpoint(&self, local: SocketAddr) -> (String, u16) {
         let reached = || local.ip().to_canonical().to_string();
         let (host, port) = self.advertised.as_ref().map_or(("", 0), |(host, port)| (host, *port));
         (if host.is_empty() { reached() } else { host.to_owned() }, if port == 0 { local.port() } else { port })
     }
 
-    /// `ports` are those of cores, if they have their own.
-    fn took(&self, local: SocketAddr, ports: &[u16]) -> bool {
+    /// Whether this listener accepted a connection at `local`. `ports` are its per-core ports, if any.
+    fn accepted_at(&self, local: SocketAddr, ports: &[u16]) -> bool {
         let ip = |addr: IpAddr| addr.to_canonical();
         let port = self.bind.port() == local.port() || self.bind.port() == 0 || ports.contains(&local.port());
         port && (self.bind.ip().is_unspecified() || ip(self.bind.ip()) == ip(local.ip()))
@@ -53,19 +53,20 @@ impl ListenerSettings {
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerSettings {
     pub node_id: i32,
-    /// Drawn anew at every start: makes ids that a former run gave out, such as fetch sessions, unlikely to fit this one.
+    /// Random at each start. It seeds generated ids, such as those of fetch sessions, so that an id from a previous
+    /// process is unlikely to be valid in this one.
     pub incarnation: u64,
-    /// The cluster's id where the data folders name one already; else the first start draws one.
+    /// The cluster id found in the log directories. Without one, the first startup generates it.
     pub cluster_id: Option<String>,
     /// The configured quorum. Without one the node is the only voter, and has no controller listener.
     pub cluster: Option<ClusterSettings>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// The directories of `log.dirs`, in order; none where the host has not said.
+    /// The directories of `log.dirs`, in order. Empty if the host has not provided them.
     pub log_dirs: Vec<LogDir>,
     /// In the order of `listeners`.
     pub listeners: Vec<ListenerSettings>,
-    /// Who has to prove what, and who may do what.
+    /// Authentication, authorization and quota settings.
     pub security: SecuritySettings,
     /// The port of each core, by listener; empty unless each has its own (`core.endpoints`).
     pub core_ports: Vec<Vec<u16>>,
@@ -105,16 +106,16 @@ pub struct BrokerSettings {
     pub core_connection_moves: bool,
     /// `core.connection.moves.bytes`: traffic over which that is measured.
     pub core_connection_moves_bytes: u64,
-    /// `legacy.clients`: whether clients are served that Kafka 4.0 turned away.
+    /// `legacy.clients`: whether to serve the old clients that Kafka 4.0 no longer supports.
     pub legacy_clients: LegacyClients,
     /// Memory of a shard for converting their message sets, in bytes; the `node` crate knows how much there is.
     pub legacy_bytes_max: usize,
-    /// The levels that our loggers start with.
+    /// The initial log levels.
     pub loggers: Loggers,
 }
 
 impl BrokerSettings {
-    /// The settings that checked static values come to. A value of the wrong type counts as the default; the
+    /// Builds the settings from validated static values. A value of the wrong type falls back to the default; the
     /// `node` crate refuses such values with file and line before it gets here.
     pub fn new(node_id: i32, listeners: Vec<ListenerSettings>, statics: Values) -> Self {
         let at = Typed(&statics);
@@ -184,7 +185,8 @@ impl BrokerSettings {
         self.inter_broker_listener().is_some()
     }
 
-    /// Whether the directory at this place in `log_dirs` is for partitions. One for the metadata log alone is shown to no client or controller.
+    /// Whether the directory at this index of `log_dirs` holds partitions. A dedicated metadata log directory is not
+    /// reported to clients or controllers.
     pub fn is_for_partitions(&self, at: usize) -> bool {
         !self.cluster().is_metadata_apart || at != self.cluster().metadata_directory
     }
@@ -202,16 +204,16 @@ impl BrokerSettings {
     /// That listener, with the ports of its cores.
     fn find_listener(&self, local: SocketAddr) -> Option<(&ListenerSettings, &[u16])> {
         let ports = (0..).map(|at: usize| self.core_ports.get(at).map_or(&[][..], Vec::as_slice));
-        self.listeners.iter().zip(ports).find(|(listener, ports)| listener.took(local, ports))
+        self.listeners.iter().zip(ports).find(|(listener, ports)| listener.accepted_at(local, ports))
     }
 
-    /// Host and port that a client which reached us at `local` should be told.
+    /// The host and port to advertise to a client that connected to `local`.
     pub fn endpoint(&self, local: SocketAddr) -> (String, u16) {
         self.endpoint_of_core(local, 0)
     }
 
-    /// Host and port that a client which reached us at `local` should be told of a core; where cores have none of their own,
-    /// of all of them.
+    /// The host and port of a core, as advertised to a client that connected to `local`. Without core endpoints, all
+    /// cores share the listener's.
     pub(crate) fn endpoint_of_core(&self, local: SocketAddr, core: u16) -> (String, u16) {
         let Some((listener, ports)) = self.find_listener(local) else {
             return (local.ip().to_canonical().to_string(), local.port());
@@ -233,7 +235,7 @@ impl Default for BrokerSettings {
     }
 }
 
-/// What was set, or else the default of the key's row.
+/// Typed access to static values, which falls back to each key's default.
 struct Typed<'a>(&'a Values);
 
 impl Typed<'_> {
@@ -241,7 +243,7 @@ impl Typed<'_> {
         self.explicit(key).unwrap_or_else(|| default(key))
     }
 
-    /// Only what was set.
+    /// The configured value, without the default.
     fn explicit<T: std::str::FromStr>(&self, key: &str) -> Option<T> {
         self.0.get(key)?.trim().parse().ok()
     }

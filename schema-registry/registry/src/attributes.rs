@@ -2,6 +2,7 @@
 
 use crate::json::Json;
 use crate::record::Content;
+use crate::version_property;
 
 const METADATA: &[&str] = &["tags", "properties", "sensitive"];
 const RULE_LISTS: &[&str] = &["migrationRules", "domainRules", "encodingRules"];
@@ -33,7 +34,9 @@ pub(crate) fn select(request: &Content, stored: &Content) -> bool {
         (Some(own), Some(other)) => own == other || parts(own) == parts(other),
         (Some(_), None) => false,
     };
-    is_match(&request.metadata, &stored.metadata, metadata) && is_match(&request.rule_set, &stored.rule_set, rule_set)
+    (request.metadata.is_none()
+        || is_match(&request.metadata, &version_property::metadata_for(request, stored), metadata))
+        && is_match(&request.rule_set, &stored.rule_set, rule_set)
 }
 
 /// What Confluent knows of metadata, in the order in which it digests that.

@@ -12,7 +12,7 @@ use crate::json::Json;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::parser::Parsed;
 use crate::record::{Content, Kind, Version};
-use crate::view::{Action, View};
+use crate::view::View;
 use crate::{attributes, guid, subject};
 use schemas::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX};
 use schemas::{Format, Policy, Storable, Strictness};
@@ -55,10 +55,10 @@ impl<'a> Candidate<'a> {
         let context = subject::context(subject);
         for reference in &mut content.references {
             let target = subject::qualify(context, &reference.subject);
-            view.authorize(Action::Read, &target)?;
             if reference.version == -1 {
                 reference.version = view.state.latest(&target).map_or(-1, |it| it.number);
             }
+            view.authorize_version(&target, reference.version)?;
         }
 
         let configured = view.state.inherited(Kind::Config, subject, "normalize").and_then(Json::as_bool);
@@ -296,6 +296,7 @@ pub(crate) fn verbatim<'a>(view: &View<'a>, subject: &str, content: &Content) ->
     let Content { format, text, references, metadata: None, rule_set: None } = content else { return None };
     let is_same =
         *format == newest.content.format && *text == newest.content.text && *references == newest.content.references;
-    let is_readable = references.iter().all(|it| view.may_read(&subject::qualify(newest.context(), &it.subject)));
+    // A caller that may read the version may read its references.
+    let is_readable = references.is_empty() || view.may_read(subject);
     (is_same && is_readable && !newest.is_deleted && view.shows(newest)).then_some(newest)
 }

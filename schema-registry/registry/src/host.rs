@@ -1,6 +1,7 @@
 //! What the registry needs from its node. Every method may be called from any thread, but never from a shard.
 
 use crate::Table;
+use http_server::Rejection;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,8 +17,18 @@ pub trait Host: Send + Sync + 'static {
     /// there are credentials. The error is the message of the 401 response.
     fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String>;
 
+    /// As [`Host::authenticate`], for a host that loads its users, keys or ACLs after the port has opened. The port calls this one.
+    fn identify(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, Rejection> {
+        self.authenticate(credentials, peer).map_err(Rejection::Invalid)
+    }
+
     /// Whether the ACLs allow this. It runs for each subject of a list, and must not block.
     fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool;
+
+    /// The id of the Kafka cluster, once the node knows it. It must not block.
+    fn cluster_id(&self) -> Option<String> {
+        None
+    }
 
     /// Why this cluster must not write `_schemas` now, if so. It runs before each write, and for [`Status`](crate::Status).
     fn read_only(&self) -> Option<ReadOnly>;
@@ -32,11 +43,19 @@ pub trait Host: Send + Sync + 'static {
     /// The leader epoch of `_schemas` in the metadata that [`Host::history`] comes from. It must not block.
     fn leader_epoch(&self) -> Option<i32>;
 
-    /// Whether [`Host::publish`] is needed, because some topic validates. Building the first table parses every schema.
-    fn validates(&self) -> bool;
+    /// The limit on the memory of schemas, in bytes. At it, new versions are refused. It must not change.
+    fn memory_bytes_max(&self) -> usize {
+        usize::MAX
+    }
+
+    /// Whether [`Host::publish`] is needed. Each table is a copy, and the first parses every schema, so a node uses
+    /// [`Registry::subscribe`](crate::Registry::subscribe) instead.
+    fn validates(&self) -> bool {
+        false
+    }
 
     /// Replaces the table for broker-side validation. Calls do not overlap, and the newest table comes last.
-    fn publish(&self, table: Arc<Table>);
+    fn publish(&self, _table: Arc<Table>) {}
 }
 
 /// What a request presented.

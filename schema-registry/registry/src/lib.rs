@@ -3,18 +3,23 @@
 //! The pure core is `record`, `state`, `request`, `read` and `decide`. `store` and `write` connect it to the topic through `log`, and
 //! [`Registry`] to its callers. The crate is internal to Ringlog, and its interface can change in any release.
 
+mod access;
 mod attributes;
 mod candidate;
+mod cow_map;
 mod decide;
 mod error;
 mod guid;
 mod host;
 mod http;
 mod ids;
+mod index;
 mod json;
 mod kafka;
 mod limits;
+mod list;
 mod log;
+mod memory;
 mod parser;
 mod read;
 mod record;
@@ -25,6 +30,7 @@ mod status;
 mod store;
 mod subject;
 mod table;
+mod version_property;
 mod view;
 mod write;
 
@@ -33,6 +39,8 @@ mod tests;
 
 pub use self::host::{ANONYMOUS, Caller, Credentials, Host, Permission, ReadOnly};
 pub use self::http::CONNECTIONS_MAX;
+pub use self::index::Index;
+pub use self::memory::MEMORY_SETTING;
 pub use self::registry::Registry;
 pub use self::status::{Counters, Status};
 pub use self::table::{Registration, Table};

@@ -50,7 +50,7 @@ impl Schema {
 
     /// The nested Protobuf messages whose index counts map entries, each with their number. Equivalent schemas that differ in this
     /// disagree about the type of such a record.
-    pub fn shifted_messages(&self) -> Vec<(String, usize)> {
+    pub fn shifted_messages(&self) -> Vec<String> {
         self.protobuf().map(protobuf::Schema::shifted_messages).unwrap_or_default()
     }
 

@@ -33,6 +33,7 @@ use client::Settings as ClientSettings;
 use client::time::now_ms;
 use exposition::Exposition;
 use history::History;
+use http_server::Rejection;
 use security::sasl::Mechanism;
 use security::sasl::jwt::Claims;
 use std::net::IpAddr;
@@ -80,6 +81,10 @@ pub trait Node: Send + Sync {
     fn schema_registry(&self, _user: Option<&str>, _peer: IpAddr) -> Option<registry_client::Client> {
         None
     }
+    /// Why the console cannot change schemas, whatever the user's permissions.
+    fn schema_registry_read_only(&self) -> Option<String> {
+        None
+    }
     /// Writes its metric families: Ringlog's if `ours`, and those with the names of Kafka's JMX exporter if `jmx`.
     fn expose(&self, ours: bool, jmx: bool, out: &mut Exposition<'_>);
     /// How its cluster is reached; `None` while it starts, and on a node that is only a controller.
@@ -106,6 +111,10 @@ pub trait Authenticator {
     fn verify_certificate(&self, chain: &[Vec<u8>]) -> Result<String, String>;
     /// The claims of a token, or why it is refused.
     fn verify_token(&self, token: &str) -> Result<Claims, String>;
+    /// The same, for a verifier that may not have the provider's keys yet. The console calls this one.
+    fn identify_token(&self, token: &str) -> Result<Claims, Rejection> {
+        self.verify_token(token).map_err(Rejection::Invalid)
+    }
 }
 
 /// The result of the liveness and readiness probes.
@@ -220,6 +229,7 @@ pub struct Console {
     watches: Vec<Arc<Watch>>,
     telemetry: Telemetry,
     history: Mutex<History>,
+    traffic: Mutex<admin::TrafficHistory>,
     sessions: admin::Sessions,
 }
 
@@ -231,7 +241,7 @@ impl Console {
         let watches = clusters.map(|(name, client)| Watch::new(name, client, &node, &settings)).collect();
         let (telemetry, history, sessions) =
             (Telemetry::default(), Mutex::default(), admin::Sessions::new(node.access_token()));
-        Arc::new(Console { node, settings, watches, telemetry, history, sessions })
+        Arc::new(Console { node, settings, watches, telemetry, history, traffic: Mutex::default(), sessions })
     }
 
     /// Serves until the process exits. Every further thread is started from the calling one, and inherits its priority.
@@ -245,6 +255,9 @@ impl Console {
         let sample = move |console: &Console| {
             if let Some(summary) = has_admin.then(|| console.node.summary()).flatten() {
                 lock(&console.history).add(now_ms(), &summary);
+            }
+            if let Err(why) = admin::sample_traffic(console) {
+                tracing::debug!("the throughput history lacks a sample: {why}");
             }
         };
         http::serve(self, listeners.chain(admin).collect(), history::STEP, sample)

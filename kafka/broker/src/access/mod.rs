@@ -78,6 +78,21 @@ impl<'a> Access<'a> {
         self.rights.copied().unwrap_or(Rights::of(self.key))
     }
 
+    /// Whether the response would report as absent an ACL or a credential that is only not loaded yet. That can happen on
+    /// a controller listener, which opens first. It serves super users meanwhile, since they form the quorum.
+    pub(crate) fn awaits_metadata(&self) -> bool {
+        if !self.client.is_on_controller_listener || self.image.cluster_id().is_some() {
+            return false;
+        }
+        match self.key {
+            ApiKey::DescribeAcls | ApiKey::DescribeUserScramCredentials | ApiKey::DescribeDelegationToken => true,
+            ApiKey::DescribeCluster | ApiKey::DescribeQuorum | ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => {
+                !self.unaudited().may_on_cluster(Operation::Alter)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether the ACLs allow this operation, regardless of what the API needs.
     pub(crate) fn may(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         let Some(authorizer) = self.authorizer().filter(|_| self.client.principal() != loopback::NODE_PRINCIPAL) else {
@@ -85,7 +100,7 @@ impl<'a> Access<'a> {
         };
         let verdict = match authorizer.decide(&self.image.clients().acls, self.requester(), operation, resource, name) {
             // Until the metadata is loaded, the absence of an ACL proves nothing.
-            Verdict::DefaultAllow if self.image.version() == 0 => Verdict::DefaultDeny,
+            Verdict::DefaultAllow if self.image.end_offset() == 0 => Verdict::DefaultDeny,
             verdict => verdict,
         };
         if let Some((audit, now_ms)) = self.audit {
@@ -189,7 +204,7 @@ impl<'a> Access<'a> {
             Some(ResourceType::Group) => self.group(name),
             // Kafka's controllers require this permission. ALTER_CONFIGS, which brokers require, also works here.
             Some(ResourceType::BrokerLogger)
-                if self.client.is_at_controller
+                if self.client.is_on_controller_listener
                     && self.key == ApiKey::IncrementalAlterConfigs
                     && self.unaudited().may_on_cluster(Operation::ClusterAction) =>
             {

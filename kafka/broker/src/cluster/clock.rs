@@ -1,5 +1,6 @@
-//! Compares a node's system clock with the controller's [verdicts](crate::controller::clocks) to detect skew. The
-//! consequences of skew are in [`metadata::clock`](crate::metadata::clock).
+//! Detects clock skew on one node. The controller compares the clocks of all nodes, and returns the result, a
+//! [verdict](crate::controller::clocks), in each heartbeat response. The consequences of skew are in
+//! [`metadata::clock`](crate::metadata::clock).
 
 use crate::controller::clocks::{Reading, Verdict};
 use crate::io::Now;
@@ -17,7 +18,8 @@ const UNCONFIRMED_MS: u64 = 30_000;
 /// shards.
 const STEP_MS: u64 = 5_000;
 
-/// Calling order: [`ClockWatch::handle_verdict`] for each verdict, and [`ClockWatch::check_health`] in each turn.
+/// Calling order: [`ClockWatch::handle_verdict`] for each verdict, and [`ClockWatch::check_health`] in each iteration
+/// of the event loop.
 #[derive(Debug, Default)]
 pub(crate) struct ClockWatch {
     health: ClockHealth,
@@ -63,7 +65,8 @@ impl ClockWatch {
         self.verdict.take_if(|(_, until_ms)| *until_ms <= system.mono_ms);
         let mut ahead_ms = self.ahead_ms(system).filter(|ms| ms.unsigned_abs() > CLOCK_TOLERANCE_MS);
         if ahead_ms.is_some() && self.verdict.is_none() {
-            // The monotonic clock may have been paused, as on a suspended machine, and no peer can tell.
+            // The monotonic clock may have been paused, as on a suspended machine, and there is no recent verdict to
+            // check it against.
             (self.health.time, ahead_ms) = (ClusterTime::Unknown, None);
         }
 
@@ -79,7 +82,7 @@ impl ClockWatch {
 
     /// Call it before [`ClockWatch::check_health`]. `needs_peer` is whether this is a broker with other nodes in
     /// its cluster.
-    pub(crate) fn note_wait(&mut self, needs_peer: impl FnOnce() -> bool, now_ms: u64) {
+    pub(crate) fn record_wait_for_peer(&mut self, needs_peer: impl FnOnce() -> bool, now_ms: u64) {
         let is_waiting = self.health.time == ClusterTime::Unknown && !self.health.is_skewed && needs_peer();
         self.waiting_since_ms = self.waiting_since_ms.or(Some(now_ms)).filter(|_| is_waiting);
         let is_unconfirmed = self.waiting_since_ms.is_some_and(|ms| now_ms >= ms + UNCONFIRMED_MS);
@@ -91,8 +94,8 @@ impl ClockWatch {
         }
     }
 
-    /// The clock reading for the next heartbeat. Without a majority it is unknown whose clock is wrong, so no
-    /// leadership moves.
+    /// The clock reading for the next heartbeat. Without a majority it is unknown which clock is wrong, so the reading
+    /// reports no skew, and the controller moves no partition leaders.
     pub(crate) fn reading(&self, system: Now) -> Reading {
         let has_clock_skew = self.health.is_skewed
             && matches!(self.verdict, Some((Verdict::Agreed { .. }, _)))
@@ -162,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_counts_once_it_has_lasted_and_a_wrong_start_at_once() {
+    fn a_clock_jump_is_skew_after_a_delay_and_a_wrong_clock_at_startup_at_once() {
         let mut node = Node::default();
         assert_eq!(node.run(5, 59_000, agreed), (false, false));
         assert_eq!(node.run(2, DAY_MS, agreed), (false, false));

@@ -1,10 +1,12 @@
-//! The search for the newest metadata log, between `ringlog cluster recover` and the survivor's first election.
+//! The search for the newest metadata log, between `ringlog cluster recover` and the first election of the surviving
+//! controller (the *survivor*).
 //!
-//! Every node that runs sends Fetch requests, which say where its log ends. Of two logs, the one with the greater end has all that the
-//! other has committed. Brokers cannot be fetched from, so the node with the newest log is asked to send its metadata, as a snapshot.
+//! Every node that runs sends Fetch requests, which say where its log ends. Of two logs, the one with the greater end
+//! contains every committed record of the other. Brokers cannot be fetched from, so the node with the newest log is
+//! asked to send its metadata, as a snapshot.
 //!
-//! Each [`MetadataChunk`] of that is a [tagged field](protocol::internal::tags::METADATA_CHUNK) of a FetchSnapshot request without
-//! topics:
+//! Each [`MetadataChunk`] of that snapshot is a [tagged field](protocol::internal::tags::METADATA_CHUNK) of a
+//! FetchSnapshot request without topics:
 //!
 //! ```text
 //! node id i32 | epoch i32 | end offset i64 | position i64 | size i64 | bytes        big-endian
@@ -24,29 +26,30 @@ use std::collections::{BTreeMap, BTreeSet};
 const SEARCH_MS_MIN: u64 = 3_000;
 /// After this many milliseconds of silence, a node or its transfer counts as interrupted.
 const SILENCE_MS: u64 = 5_000;
-/// A node that has sent nothing this many milliseconds after the first request runs Kafka or a release before 0.4.
-const UNABLE_MS: u64 = 15_000;
+/// A node that has uploaded nothing this many milliseconds after it was first asked to is skipped: it runs Kafka or a
+/// release before 0.4.
+const UPLOAD_START_TIMEOUT_MS: u64 = 15_000;
 /// The fields of a FetchSnapshot request without topics, before its count of tagged fields.
 const FIXED_BYTES: usize = 9;
 
 /// Calling order: [`Search::handle_fetch`] and [`Search::handle_chunk`] until [`Search::is_over`]. Each complete
-/// snapshot is followed by [`Search::adopt`] or [`Search::pass_over`].
+/// snapshot is followed by [`Search::adopt`] or [`Search::skip_node`].
 #[derive(Debug)]
 pub(crate) struct Search {
     pub(crate) recovery: Recovery,
     awaited: BTreeSet<i32>,
-    heard: BTreeMap<i32, Heard>,
+    log_ends: BTreeMap<i32, NodeLogEnd>,
     /// The nodes whose metadata cannot be obtained.
-    passed_over: BTreeSet<i32>,
+    skipped_nodes: BTreeSet<i32>,
     incoming: Option<Incoming>,
     earliest_end_ms: u64,
 }
 
 #[derive(Debug)]
-struct Heard {
+struct NodeLogEnd {
     end: OffsetAndEpoch,
     last_ms: u64,
-    /// When the first unanswered request was sent to it.
+    /// When the node was first asked for its metadata without uploading any since.
     asked_ms: u64,
 }
 
@@ -78,26 +81,28 @@ pub(crate) enum Received {
 
 impl Search {
     pub(crate) fn new(recovery: Recovery, awaited: BTreeSet<i32>, now_ms: u64) -> Search {
-        let (heard, passed_over) = (BTreeMap::new(), BTreeSet::new());
-        Search { recovery, awaited, heard, passed_over, incoming: None, earliest_end_ms: now_ms + SEARCH_MS_MIN }
+        let (log_ends, skipped_nodes) = (BTreeMap::new(), BTreeSet::new());
+        Search { recovery, awaited, log_ends, skipped_nodes, incoming: None, earliest_end_ms: now_ms + SEARCH_MS_MIN }
     }
 
     /// Returns whether the node is to send its metadata.
     pub(crate) fn handle_fetch(&mut self, node: i32, end: OffsetAndEpoch, now_ms: u64) -> bool {
         self.incoming.take_if(|it| now_ms > it.last_ms + SILENCE_MS);
-        let asked_ms = self.heard.get(&node).filter(|it| now_ms <= it.last_ms + SILENCE_MS).map(|it| it.asked_ms);
-        self.heard.insert(node, Heard { end, last_ms: now_ms, asked_ms: now_ms });
+        let asked_ms = self.log_ends.get(&node).filter(|it| now_ms <= it.last_ms + SILENCE_MS).map(|it| it.asked_ms);
+        self.log_ends.insert(node, NodeLogEnd { end, last_ms: now_ms, asked_ms: now_ms });
         if self.incoming.is_some() || !self.is_wanted(node, end) {
             return false;
         }
 
         let asked_ms = asked_ms.unwrap_or(now_ms);
-        if now_ms > asked_ms + UNABLE_MS {
-            tracing::warn!("node {node} has newer metadata and does not send it, which needs release 0.4 or later");
-            self.pass_over(node);
+        if now_ms > asked_ms + UPLOAD_START_TIMEOUT_MS {
+            tracing::warn!(
+                "node {node} has newer metadata but does not upload it; uploading needs release 0.4 or later"
+            );
+            self.skip_node(node);
             return false;
         }
-        self.heard.insert(node, Heard { end, last_ms: now_ms, asked_ms });
+        self.log_ends.insert(node, NodeLogEnd { end, last_ms: now_ms, asked_ms });
         true
     }
 
@@ -113,7 +118,7 @@ impl Search {
         let Some(mut incoming) = self.incoming.take_if(continues) else { return Received::Unwanted };
 
         incoming.bytes.extend(bytes);
-        self.heard.values_mut().for_each(|it| it.asked_ms = now_ms);
+        self.log_ends.values_mut().for_each(|it| it.asked_ms = now_ms);
         if incoming.bytes.len() as u64 >= size_bytes {
             return Received::Complete(incoming.bytes);
         }
@@ -126,22 +131,22 @@ impl Search {
         (self.recovery, self.awaited) = (recovery, awaited);
     }
 
-    pub(crate) fn pass_over(&mut self, node: i32) {
-        self.passed_over.insert(node);
+    pub(crate) fn skip_node(&mut self, node: i32) {
+        self.skipped_nodes.insert(node);
     }
 
-    /// The nodes that have not shown their logs, or have yet to send a newer one.
+    /// The nodes that have not sent a Fetch yet, or that have newer metadata and have yet to upload it.
     pub(crate) fn missing(&self) -> Vec<i32> {
-        let unheard = self.awaited.iter().filter(|id| !self.heard.contains_key(*id));
-        unheard.chain(self.newer().map(|(id, _)| id)).copied().collect()
+        let not_reported = self.awaited.iter().filter(|id| !self.log_ends.contains_key(*id));
+        not_reported.chain(self.newer().map(|(id, _)| id)).copied().collect()
     }
 
     pub(crate) fn is_over(&self, timer: &mut Timer) -> bool {
         timer.is_due(self.earliest_end_ms) && self.missing().is_empty()
     }
 
-    fn newer(&self) -> impl Iterator<Item = (&i32, &Heard)> {
-        self.heard.iter().filter(|(id, it)| self.recovery.lacks(it.end) && !self.passed_over.contains(*id))
+    fn newer(&self) -> impl Iterator<Item = (&i32, &NodeLogEnd)> {
+        self.log_ends.iter().filter(|(id, it)| self.recovery.lacks(it.end) && !self.skipped_nodes.contains(*id))
     }
 
     fn is_wanted(&self, node: i32, end: OffsetAndEpoch) -> bool {
@@ -217,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_stopped_is_waited_for_and_one_that_never_sends_is_not() {
+    fn the_search_waits_for_a_stopped_node_but_skips_one_that_never_uploads() {
         let mut search = Search::new(recovery(10), BTreeSet::new(), 0);
         assert!(search.handle_fetch(4, end(20), 0));
         assert!(search.handle_fetch(4, end(20), 60_000));

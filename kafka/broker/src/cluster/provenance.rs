@@ -1,5 +1,6 @@
-//! What a Ringlog node says about itself and its metadata log, in a [tagged field](protocol::internal::tags::PROVENANCE) of its requests to the
-//! quorum. Kafka and releases up to 0.3 neither send nor read it. `membership::sender_checks` acts on it.
+//! The [`SenderInfo`], or *provenance*: a description of a Ringlog node and its metadata log, which the node sends in a
+//! [tagged field](protocol::internal::tags::PROVENANCE) of its requests to the quorum. Kafka and releases up to 0.3
+//! neither send nor read it. `membership::sender_checks` acts on it.
 //!
 //! ```text
 //! origin i64 | committed epoch i32 | committed offset i64 | count i8 | that many incarnation ids 16 | address        big-endian
@@ -10,27 +11,29 @@ use protocol::internal::tags;
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, Uuid, Writer};
 use raft::{OffsetAndEpoch, Request};
 
-/// The most processes that a request names. A refused duplicate is recorded again at each start that reaches the
-/// controller.
-pub(crate) const PROCESSES_MAX: usize = 8;
+/// The maximum number of incarnation ids in a request. A few are enough, because the controller updates a rejected
+/// duplicate's incarnation id each time that process restarts and reaches the controller.
+pub(crate) const INCARNATION_IDS_MAX: usize = 8;
 
 /// The sender of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SenderInfo {
     /// See [`LogOrigin`].
     pub(crate) origin: Option<u64>,
-    /// The sender has the log up to here, and knows that it is committed.
+    /// The end of the log that the sender both has and knows to be committed.
     pub(crate) committed: OffsetAndEpoch,
-    /// The incarnation id of the sender, then those of the last processes in its log directory.
-    pub(crate) processes: Vec<Uuid>,
-    /// The listener of a node that is only a controller.
+    /// The incarnation id of the sender, then those of the earlier processes that used its log directory, newest first.
+    pub(crate) incarnation_ids: Vec<Uuid>,
+    /// The sender's advertised controller listener, if the sender is a controller-only node.
     pub(crate) address: Option<String>,
 }
 
-/// Tells the logs of two clusters apart that were formatted with the same cluster id and directory ids.
+/// The identity of a metadata log. It distinguishes the logs of two clusters that were formatted with the same cluster
+/// id and directory ids.
 ///
-/// It is the checksum of the batch at offset 0, which has the time of the first election. Snapshots carry it on. It is unknown where
-/// Kafka or a release up to 0.3 wrote the snapshot, and an unknown origin matches any other.
+/// The identity, or *origin*, is the checksum of the batch at offset 0, which contains the time of the first election.
+/// Each snapshot's header repeats it. The origin is unknown if Kafka or a release up to 0.3 wrote the snapshot, and an
+/// unknown origin matches any other.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LogOrigin {
     pub(crate) id: Option<u64>,
@@ -44,7 +47,7 @@ impl LogOrigin {
     }
 
     /// Takes the next batch of the log.
-    pub(crate) fn note(&mut self, batch: &BatchView<'_>) {
+    pub(crate) fn observe_batch(&mut self, batch: &BatchView<'_>) {
         if batch.base_offset() == 0 {
             *self = LogOrigin { id: None, first_crc: Some(batch.crc()) };
         } else if !batch.is_control() {
@@ -65,8 +68,8 @@ impl SenderInfo {
         let mut field = self.origin.unwrap_or(0).to_be_bytes().to_vec();
         field.extend(self.committed.epoch.to_be_bytes());
         field.extend(self.committed.offset.to_be_bytes());
-        field.push(self.processes.len() as u8);
-        field.extend(self.processes.iter().flat_map(|id| id.0));
+        field.push(self.incarnation_ids.len() as u8);
+        field.extend(self.incarnation_ids.iter().flat_map(|id| id.0));
         field.extend(self.address.iter().flat_map(|address| address.bytes()));
 
         let mut body = plain.as_bytes().to_vec();
@@ -87,14 +90,14 @@ impl SenderInfo {
         let origin = Some(field.i64()?.cast_unsigned()).filter(|id| *id != 0);
         let committed = OffsetAndEpoch { epoch: field.i32()?, offset: field.i64()? };
         let count = usize::from(field.take(1)?[0]);
-        let processes = (0..count).map(|_| field.uuid()).collect::<Result<_, _>>()?;
+        let incarnation_ids = (0..count).map(|_| field.uuid()).collect::<Result<_, _>>()?;
         let rest = field.remaining();
         let address = Some(String::from_utf8_lossy(field.take(rest)?).into_owned()).filter(|it| !it.is_empty());
-        Ok(Some(SenderInfo { origin, committed, processes, address }))
+        Ok(Some(SenderInfo { origin, committed, incarnation_ids, address }))
     }
 }
 
-/// Where the body has its count of tagged fields; `None` for a request that carries no provenance.
+/// Where the body has its count of tagged fields; `None` for a request that carries no `SenderInfo`.
 fn count_position(request: &Request<'_>, version: i16) -> Option<usize> {
     let since = match request.key() {
         ApiKey::Fetch => 15,
@@ -122,11 +125,11 @@ mod tests {
     use protocol::messages::FetchRequest;
 
     #[test]
-    fn a_provenance_round_trips_and_leaves_each_request_as_it_was() {
-        let provenance = SenderInfo {
+    fn sender_info_round_trips_and_does_not_change_the_decoded_request() {
+        let sender_info = SenderInfo {
             origin: Some(7),
             committed: OffsetAndEpoch { epoch: 3, offset: 90 },
-            processes: vec![Uuid([5; 16]); PROCESSES_MAX],
+            incarnation_ids: vec![Uuid([5; 16]); INCARNATION_IDS_MAX],
             address: Some("host:9093".to_owned()),
         };
         let mut fetch = FetchRequest { cluster_id: Some("cluster".into()), ..Default::default() };
@@ -143,11 +146,11 @@ mod tests {
             let key = request.key();
             let version = raft::VERSIONS.iter().find(|row| row.key == key).unwrap().max;
             let (mut tagged, mut plain) = (Writer::new(), Writer::new());
-            provenance.encode(request.clone(), &mut tagged, version).unwrap();
+            sender_info.encode(request.clone(), &mut tagged, version).unwrap();
             request.clone().encode(&mut plain, version).unwrap();
 
             let decode = |writer: &Writer| SenderInfo::decode(&request, &mut Reader::new(writer.as_bytes()), version);
-            assert_eq!((decode(&tagged), decode(&plain)), (Ok(Some(provenance.clone())), Ok(None)), "{key:?}");
+            assert_eq!((decode(&tagged), decode(&plain)), (Ok(Some(sender_info.clone())), Ok(None)), "{key:?}");
             assert_eq!(Request::decode(&mut Reader::new(tagged.as_bytes()), key, version), Ok(request));
         }
     }
@@ -155,16 +158,16 @@ mod tests {
     #[test]
     fn the_first_batch_is_the_origin_only_once_records_follow_it() {
         let mut origin = LogOrigin::default();
-        let mut note = |offset: i64, time_ms: i64, is_control: bool| {
+        let mut observe = |offset: i64, time_ms: i64, is_control: bool| {
             let builder = BatchBuilder::new().position(offset, 1);
             let mut builder = if is_control { builder.control() } else { builder };
             builder.append(time_ms, None, None, &[]);
-            origin.note(&BatchView::parse(&builder.build()).unwrap().0);
+            origin.observe_batch(&BatchView::parse(&builder.build()).unwrap().0);
             origin.id
         };
-        assert_eq!([note(0, 1, true), note(1, 2, true)], [None; 2]);
-        let first = note(2, 3, false);
-        assert_eq!(note(0, 4, true), None);
-        assert!(first.is_some() && note(1, 3, false).is_some_and(|second| Some(second) != first));
+        assert_eq!([observe(0, 1, true), observe(1, 2, true)], [None; 2]);
+        let first = observe(2, 3, false);
+        assert_eq!(observe(0, 4, true), None);
+        assert!(first.is_some() && observe(1, 3, false).is_some_and(|second| Some(second) != first));
     }
 }

@@ -1,7 +1,35 @@
 //! Released methods and constants of the metadata and the controller.
 
+use crate::cluster::Predecessors;
 use crate::controller::Controller;
+use crate::metadata::quorum::QuorumState;
+use crate::metadata::replay::{Replay, ReplayError};
 use crate::metadata::{CoordinatorType, MetadataImage, PartitionImage};
+
+impl Replay {
+    /// An alias of [`Self::supports_all_records`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `supports_all_records`")]
+    pub fn is_understood(&self) -> bool {
+        self.supports_all_records()
+    }
+
+    /// An alias of [`Self::check_no_unknown_records`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `check_no_unknown_records`")]
+    pub fn check_known(&self) -> Result<(), ReplayError> {
+        self.check_no_unknown_records()
+    }
+}
+
+impl Predecessors {
+    /// An alias of [`Self::last_epoch_if_no_data_lost`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `last_epoch_if_no_data_lost`")]
+    pub fn vouches_for(&self, image: &MetadataImage, directory_ids: &[protocol::Uuid]) -> Option<i64> {
+        self.last_epoch_if_no_data_lost(image, directory_ids)
+    }
+}
 
 impl Controller {
     /// An alias of [`Self::adopt_committed_image`].
@@ -33,7 +61,30 @@ impl CoordinatorType {
     }
 }
 
+impl QuorumState {
+    /// An alias of [`Self::single_voter`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `single_voter`")]
+    pub fn alone(node: i32, directory: protocol::Uuid, listener: &str, host: &str, port: u16) -> Self {
+        Self::single_voter(node, directory, listener, host, port)
+    }
+
+    /// An alias of [`Self::last_election_voters`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `last_election_voters`")]
+    pub fn electorate(&self) -> &[i32] {
+        self.last_election_voters()
+    }
+}
+
 impl MetadataImage {
+    /// An alias of [`Self::end_offset`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `end_offset`")]
+    pub fn version(&self) -> i64 {
+        self.end_offset()
+    }
+
     /// An alias of [`Self::is_unfenced`].
     #[doc(hidden)]
     #[deprecated(note = "use `is_unfenced`")]

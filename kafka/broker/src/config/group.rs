@@ -1,7 +1,7 @@
-//! The configuration keys of a group: those of the consumer (KIP-848), share (KIP-932) and streams (KIP-1071) protocols. Each has
-//! broker keys that supply its value and others that bound it, so that one group cannot ask for what the operator forbids.
+//! The group config keys of the consumer (KIP-848), share (KIP-932) and streams (KIP-1071) protocols. Broker keys
+//! supply each one's default and bounds, so that a group cannot exceed the operator's limits.
 
-use super::layers::{Layers, Said, Source, Values};
+use super::layers::{Layers, Source, SourcedValue, Values};
 use super::value::{InvalidValue, Kind, Rule, check, words_of};
 use std::collections::HashSet;
 
@@ -17,26 +17,26 @@ pub struct GroupKey {
     pub kind: Kind,
     /// What its value must satisfy.
     pub rule: Rule,
-    /// The value when nobody says anything.
+    /// The default value.
     pub default: &'static str,
-    /// The broker key that supplies the value where the group says nothing, if there is one.
+    /// The broker key that applies if the group has no override, if there is one.
     pub synonym: Option<&'static str>,
-    /// The broker key with the least value, and its default.
+    /// The broker key for the minimum value, and its default.
     pub least: Bound,
-    /// The broker key with the largest value, and its default.
+    /// The broker key for the maximum value, and its default.
     pub most: Bound,
-    /// What it means.
+    /// Its documentation.
     pub doc: &'static str,
 }
 
 impl GroupKey {
-    /// The value that counts for a group, and where it came from.
-    pub fn value<'a>(&self, layers: Layers<'a>, overrides: Option<&'a Values>) -> Said<'a> {
+    /// The effective value for a group, and its source.
+    pub fn value<'a>(&self, layers: Layers<'a>, overrides: Option<&'a Values>) -> SourcedValue<'a> {
         if let Some(value) = overrides.and_then(|values| values.get(self.name)) {
             return (value.into(), Source::Group);
         }
-        let said = layers.said(self.synonym.into_iter()).next();
-        said.map_or((self.default.into(), Source::Default), |(_, value, source)| (value.into(), source))
+        let configured = layers.configured_values(self.synonym.into_iter()).next();
+        configured.map_or((self.default.into(), Source::Default), |(_, value, source)| (value.into(), source))
     }
 }
 
@@ -96,7 +96,7 @@ fn check_rack_tags(value: &str) -> Result<(), InvalidValue> {
     Err(InvalidValue::saying(RACK_TAGS, value, message, "each tag may be listed once"))
 }
 
-/// A member that is expected to heartbeat more rarely than its session lasts would be thrown out all the time.
+/// The heartbeat interval must be shorter than the session timeout, or members would keep expiring.
 const SESSIONS: [(&str, &str); 3] = [
     ("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"),
     ("share.session.timeout.ms", "share.heartbeat.interval.ms"),

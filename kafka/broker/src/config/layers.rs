@@ -1,11 +1,14 @@
-//! Where a value comes from: the layers that may hold it, strongest first, as DescribeConfigs shows them.
+//! The layers that can supply a config value, in order of precedence, as DescribeConfigs reports them.
 
 use super::topic::{self, TopicKey};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+#[doc(hidden)]
+pub use crate::compat::in_layers::*;
+
 /// A value and the layer that it came from.
-pub type Said<'a> = (Cow<'a, str>, Source);
+pub type SourcedValue<'a> = (Cow<'a, str>, Source);
 
 /// Values by key.
 pub type Values = BTreeMap<String, String>;
@@ -22,11 +25,11 @@ pub enum Source {
     DynamicDefault = 3,
     /// Set in the properties file or on the command line.
     Static = 4,
-    /// Set by nobody.
+    /// The built-in default.
     Default = 5,
     /// The level of a logger, set at run time or not.
     Logger = 6,
-    /// Set on a subscription to metrics of clients.
+    /// Set on a client metrics subscription.
     ClientMetrics = 7,
     /// Set on a group.
     Group = 8,
@@ -44,8 +47,11 @@ pub struct Layers<'a> {
 }
 
 impl<'a> Layers<'a> {
-    /// Everything that someone said about these broker keys, strongest first: by layer, then by key.
-    pub fn said(self, keys: impl Iterator<Item = &'a str> + Clone) -> impl Iterator<Item = (&'a str, &'a str, Source)> {
+    /// Every configured value of these broker keys, in order of precedence: by layer, then by key.
+    pub fn configured_values(
+        self,
+        keys: impl Iterator<Item = &'a str> + Clone,
+    ) -> impl Iterator<Item = (&'a str, &'a str, Source)> {
         [(self.broker, Source::DynamicBroker), (self.cluster, Source::DynamicDefault), (self.statics, Source::Static)]
             .into_iter()
             .flat_map(move |(values, source)| {
@@ -53,10 +59,13 @@ impl<'a> Layers<'a> {
             })
     }
 
-    /// The value that counts for one broker key, and where it came from; `None` where nobody set it and Kafka has no default.
-    pub fn broker_value(self, name: &'a str) -> Option<Said<'a>> {
+    /// The effective value of a broker key, and its source; `None` if it is not set and Kafka has no default.
+    pub fn broker_value(self, name: &'a str) -> Option<SourcedValue<'a>> {
         let default = || Some((super::broker::find(name)?.default?.into(), Source::Default));
-        self.said([name].into_iter()).next().map(|(_, value, source)| (value.into(), source)).or_else(default)
+        self.configured_values([name].into_iter())
+            .next()
+            .map(|(_, value, source)| (value.into(), source))
+            .or_else(default)
     }
 
     /// The value that was set at run time for this broker, or else for all brokers.
@@ -64,20 +73,20 @@ impl<'a> Layers<'a> {
         self.broker.get(name).or_else(|| self.cluster.get(name)).map(|value| value.trim())
     }
 
-    /// A broker key as a number or word of type `T`.
+    /// The effective value of a broker key, parsed as `T`.
     pub fn broker_parsed<T: std::str::FromStr>(self, name: &'a str) -> Option<T> {
         self.broker_value(name)?.0.trim().parse().ok()
     }
 
-    /// The value that counts for one topic key, and where it came from.
-    pub fn topic_value(self, key: &TopicKey, overrides: &'a Values) -> Said<'a> {
+    /// The effective value of a topic key, and its source.
+    pub fn topic_value(self, key: &TopicKey, overrides: &'a Values) -> SourcedValue<'a> {
         if let Some(value) = overrides.get(key.name) {
             return (Cow::Borrowed(value), Source::Topic);
         }
 
         // A broker key may accept more than the topic key. The default then applies, and is what DescribeConfigs must show.
-        let said = self.said(key.synonyms.iter().map(|synonym| synonym.key)).next();
-        let inherited = said.and_then(|(name, value, source)| {
+        let configured = self.configured_values(key.synonyms.iter().map(|synonym| synonym.key)).next();
+        let inherited = configured.and_then(|(name, value, source)| {
             let value = key.synonyms.iter().find(|synonym| synonym.key == name)?.convert(value);
             topic::validate(key.name, &value).is_ok().then_some((Cow::Owned(value), source))
         });

@@ -1,8 +1,10 @@
 //! The controller: the only writer of the metadata log. It is a state machine without I/O, and runs on shard 0.
 //!
 //! [`metadata`](crate::metadata) defines the records, and [`plan`] turns a request into records.
-//! `serve::controller_host` drives the controller, and `api` has the request handlers. An image's `version()` is the
-//! offset up to which it reflects the metadata log, and is unrelated to the `metadata.version` feature.
+//! `serve::controller_host` drives the controller, and `api` has the request handlers.
+//!
+//! A [`Plan`] holds the records of one change, like Kafka's `ControllerResult`. To *stage* it is to apply it to the
+//! controller's own image and queue it for the log. A *shard* is one of the broker's event loop threads.
 
 pub(crate) mod balancer;
 pub(crate) mod bucket_steps;
@@ -58,10 +60,10 @@ pub enum ControllerOutput {
         /// The batch, with its offsets assigned. In a cluster there may be several, with all changes up to `ticket`.
         batch: Vec<u8>,
     },
-    /// This image is now committed. Call [`Controller::applied`] for each shard that the controller was created with.
-    /// The broker only acknowledges it, because its shards get their images from the quorum's commits.
+    /// This image is now committed. The host confirms it with one call of [`Controller::applied`] per shard that it passed
+    /// to the constructor. The broker passes one shard and confirms at once: its shards get their images from the quorum.
     Publish(Arc<MetadataImage>),
-    /// The change is committed and every shard has applied it, or it has failed and was rolled back.
+    /// The change is committed and the host has confirmed its image, or it has failed and was rolled back.
     Done {
         /// The change.
         ticket: ChangeTicket,
@@ -76,7 +78,7 @@ struct Staged {
     ticket: ChangeTicket,
     /// The metadata that includes this change.
     image: Arc<MetadataImage>,
-    /// Empty once it has been submitted to the log.
+    /// The change's encoded records. Empty once they have been submitted to the log.
     batch: Vec<u8>,
     /// The number of unclean leader elections in this change. They are counted only once the change is committed,
     /// because it may be rolled back.
@@ -93,7 +95,7 @@ pub struct Controller {
     /// The heartbeat sessions of a cluster's brokers.
     pub sessions: Sessions,
     pub(crate) replica_log_reports: compare::LogReports,
-    pub(crate) rejected_registrations: duplicates::Attempts,
+    pub(crate) rejected_registrations: duplicates::RejectedRegistrations,
     pub(crate) generations: generations::GenerationReports,
     pub(crate) balancer: balancer::Balancer,
     random: Random,
@@ -120,7 +122,7 @@ impl Controller {
         Self {
             sessions: Sessions::default(),
             replica_log_reports: compare::LogReports::default(),
-            rejected_registrations: duplicates::Attempts::default(),
+            rejected_registrations: duplicates::RejectedRegistrations::default(),
             generations: generations::GenerationReports::default(),
             balancer: balancer::Balancer::default(),
             random: Random::new(seed),
@@ -135,23 +137,23 @@ impl Controller {
         }
     }
 
-    /// Publishes the image, and registers the broker of a single node.
+    /// Starts a controller that has no quorum: publishes the image, and registers the broker of a single node.
     pub(crate) fn start_without_quorum(&mut self) {
         self.outputs.push_back(ControllerOutput::Publish(Arc::clone(&self.committed)));
         let mut plan = self.plan();
         if self.newest.cluster_id().is_none() {
             plan.assign_cluster_id(&mut || self.random.draw());
         }
-        plan.register_only_broker(Uuid::ZERO);
+        plan.register_single_node_broker(Uuid::ZERO);
         self.stage(plan);
     }
 
     /// Adopts the committed image, unless a change is in flight. The controller's own image would otherwise fall behind
     /// the log, to which the quorum also appends control records.
     pub fn adopt_committed_image(&mut self, committed: &MetadataImage) {
-        // An image at the same offset is adopted too, because only the image that is built from the log forgets the ids
-        // of deleted topics.
-        if self.in_flight.is_empty() && committed.version() >= self.committed.version() {
+        // An image at the same offset is adopted too, because it may have dropped the ids of deleted topics, which
+        // happens without a record.
+        if self.in_flight.is_empty() && committed.end_offset() >= self.committed.end_offset() {
             self.committed = Arc::new(committed.clone());
             self.newest = Arc::clone(&self.committed);
         }
@@ -226,9 +228,9 @@ impl Controller {
         };
         match result {
             Ok(()) => {
-                // A change is done only once every shard has applied it, so that its client sees it on any connection.
+                // A change is done once the host has confirmed the image that contains it.
                 for staged in self.in_flight.drain(..=last) {
-                    self.published.push_back((staged.image.version(), staged.ticket));
+                    self.published.push_back((staged.image.end_offset(), staged.ticket));
                     self.unclean_elections += staged.unclean_elections;
                     self.committed = staged.image;
                 }
@@ -273,7 +275,7 @@ impl Controller {
 /// assigns.
 fn encode_batch(image: &MetadataImage, records: &[Record]) -> Vec<u8> {
     assert!(!records.is_empty(), "a staged change has records");
-    let empty = || BatchBuilder::new().position(image.version(), image.quorum().epoch);
+    let empty = || BatchBuilder::new().position(image.end_offset(), image.quorum().epoch);
     let (mut bytes, mut builder, level) = (Vec::new(), empty(), image.metadata_version());
     for record in records {
         if builder.plain_size_bytes() > limits::BATCH_BYTES {

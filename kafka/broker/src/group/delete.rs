@@ -10,7 +10,7 @@ use super::share::state::ShareGroup;
 use super::state::{Group, GroupKind};
 use super::timers::Timer;
 use crate::Now;
-use crate::coordinator::Load;
+use crate::coordinator::LoadState;
 use protocol::ErrorCode;
 use std::sync::Arc;
 
@@ -86,9 +86,9 @@ impl GroupCoordinator {
         assert!(previous.is_none(), "an incarnation has one deletion in flight");
     }
 
-    /// Completes a group's deletion with the result of its last batch. If that failed, the group is restored, or merged
-    /// into a group that has since been created with the same id. So are offsets whose tombstones failed in an earlier
-    /// batch.
+    /// Completes a group's deletion with the result of its last batch. If that batch failed, the group is restored, or
+    /// merged into a group that has since been created with the same id. Offsets whose tombstones failed in an earlier
+    /// batch are restored in the same way.
     pub(crate) fn on_group_deleted(
         &mut self,
         group: Option<Group>,
@@ -112,7 +112,7 @@ impl GroupCoordinator {
         tracing::warn!(group = %group.id, ?error, "a deletion was not stored");
 
         // The partition may have been unloaded by now, or be loading the group from the log again.
-        if self.partitions.get(&group.partition) != Some(&Load::Done) {
+        if self.partitions.get(&group.partition) != Some(&LoadState::Active) {
             return;
         }
         match self.groups.get_mut(&group.id) {
@@ -145,12 +145,12 @@ impl GroupCoordinator {
     pub(crate) fn on_topic_deleted(&mut self, now: Now, topic: &str) {
         self.cx.now = now;
         for (&partition, load) in &self.partitions {
-            if *load == Load::Reading {
+            if *load == LoadState::Loading {
                 self.topics_deleted_during_load.entry(partition).or_default().insert(topic.into());
             }
         }
         for group in self.groups.values_mut() {
-            if self.partitions.get(&group.partition) == Some(&Load::Done) {
+            if self.partitions.get(&group.partition) == Some(&LoadState::Active) {
                 group.drop_topic(&mut self.cx, topic);
             }
         }
@@ -204,7 +204,8 @@ impl Group {
                 }
             }
         }
-        // Each tombstone repeats the group id.
+        // Remove duplicates. Each tombstone repeats the group id, so a request that repeats a partition could otherwise
+        // produce a huge batch.
         removed.sort_unstable();
         removed.dedup();
         (OffsetDeleteReply { error: ErrorCode::None, topics }, removed)

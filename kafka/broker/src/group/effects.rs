@@ -3,7 +3,7 @@
 
 use super::classic::join::{JoinReply, StaticReplacement};
 use super::classic::sync::SyncReply;
-use super::commit::{CommitReply, Written};
+use super::commit::{CommitReply, OffsetWrite};
 use super::consumer::heartbeat::HeartbeatReply;
 use super::delete::OffsetDeleteReply;
 use super::ids::{AppendToken, GroupId, Incarnation, MemberId, MemberIds, RequestTicket};
@@ -69,8 +69,8 @@ pub(crate) enum Reply {
     ShareHeartbeat(Result<HeartbeatReply, GroupError>),
     /// To AlterShareGroupOffsets or DeleteShareGroupOffsets.
     ShareOffsets(Result<Vec<TopicResult>, GroupError>),
-    /// To the coordinator itself: the result of the first commit of a [change](super::share::change). The ticket is the
-    /// change's token.
+    /// Share groups only, and never sent to a client. A [change of share state](super::share::change) first appends a
+    /// record of its intent, and this is the result of that append. The ticket is the change's token.
     ShareIntent(Result<(), ErrorCode>),
     /// To ConsumerGroupHeartbeat.
     ConsumerHeartbeat(Result<HeartbeatReply, GroupError>),
@@ -78,19 +78,19 @@ pub(crate) enum Reply {
     StreamsHeartbeat(Result<StreamsReply, GroupError>),
 }
 
-/// What the coordinator does once an append is durable or has failed.
+/// The completion callback of an append: what the coordinator does once it is durable or has failed.
 #[derive(Debug)]
 pub(crate) enum Continuation {
-    /// Nothing waits for the record of a new or newly empty group. If its append fails, that has no effect until the
-    /// partition is loaded again.
+    /// Nothing waits for the record of a new or newly empty group. If the append fails, only a warning is logged, and
+    /// the next load of the partition finds the group's previous record.
     Nothing,
-    /// Send the leader's assignment to the members.
+    /// Classic groups: send the leader's assignment to the members.
     Assign {
         /// The generation that the assignment was computed for.
         generation: i32,
         /// The assignment of each member.
         assignment: HashMap<MemberId, Arc<[u8]>>,
-        /// The memory that the assignment will add.
+        /// The memory that is reserved for the assignment while it is being written.
         _reserved: Charge,
     },
     /// Send a restarted static member its new member id, or on failure restore the old member.
@@ -100,12 +100,12 @@ pub(crate) enum Continuation {
         /// The waiting OffsetCommit.
         ticket: RequestTicket,
         /// The offsets in the batch.
-        written: Vec<Written>,
+        written: Vec<OffsetWrite>,
         /// The response if the append succeeds.
         reply: CommitReply,
         /// The producer of a transactional commit.
         producer_id: Option<i64>,
-        /// The memory that the offsets will add.
+        /// The memory that is reserved for the offsets while they are being written.
         _reserved: Charge,
     },
     /// Drop a deleted group, which clients already no longer see, or on failure restore it.
@@ -115,7 +115,7 @@ pub(crate) enum Continuation {
         /// The waiting DeleteGroups, or `None` if the group has expired.
         ticket: Option<RequestTicket>,
     },
-    /// Send the responses that depend on these records of a modern group.
+    /// Send the responses that depend on these records of a modern group, that is, a consumer, share or streams group.
     Modern {
         /// The responses that wait for the append.
         deferred: Vec<DeferredReply>,
@@ -157,7 +157,7 @@ pub(crate) struct GroupContext {
     pub(crate) share_memory: MemberMemory,
     /// The memory of groups and their offsets.
     pub(crate) offset_memory: Pool,
-    /// The memory budget for oversized strings: group ids and protocol types.
+    /// The separate memory limit for group ids and protocol types of more than 512 bytes.
     pub(crate) oversized_names: OversizedNameBudget,
     /// The current metadata, for topics and group configurations.
     pub(crate) image: Arc<MetadataImage>,
@@ -217,7 +217,8 @@ impl GroupContext {
         ErrorCode::GroupMaxSizeReached
     }
 
-    /// Checks that a member of a modern group may use `bytes` in place of its current charge, `current`.
+    /// Checks that a member of a modern group may use `bytes` of memory in place of `current`, the memory that it has
+    /// reserved now.
     pub(crate) fn check_memory(
         &mut self,
         group: &GroupId,

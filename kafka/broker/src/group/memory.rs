@@ -39,8 +39,8 @@ impl MemberMemory {
 }
 
 /// The memory budget for oversized strings that outlive their clients: group ids, protocol types or transactional ids.
-/// Short ones are not charged, so a client that exhausts this budget does not affect clients with names of regular
-/// size.
+/// Strings of up to 512 bytes do not count against it, so a client that exhausts this budget does not affect clients
+/// with names of regular size.
 #[derive(Debug)]
 pub(crate) struct OversizedNameBudget(MemberMemory);
 
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn one_warning_a_minute() {
+    fn the_memory_warning_is_logged_once_per_minute() {
         let memory = MemberMemory::new(0);
         assert_eq!([5, 6, 60_004, 60_005].map(|now| memory.pool.should_warn(now)), [true, false, false, true]);
     }

@@ -2,9 +2,11 @@
 //! [`heartbeats`], and the [`probes`] of its disks and of its connections to other brokers. A *shard* is one of the
 //! broker's event loop threads, and owns a subset of the partitions.
 //!
-//! An image's `version()` is the offset up to which it reflects the metadata log. Its `metadata_version()` is the level
-//! of Kafka's `metadata.version` feature. `marks::reached!` is a coverage marker for the simulator, and
-//! `marks::injected_bug!` is false outside the simulator.
+//! A node *has peers* (`MetadataImage::has_peers`) unless it is a single-node cluster, which skips heartbeats and the
+//! other steps that need a second node. `is_ringlog` distinguishes Ringlog nodes from Kafka nodes, because a cluster
+//! has both during a migration. `cx.links` holds the shard's outbound connections, like Kafka's `NetworkClient`.
+//!
+//! `marks::reached!` is a coverage marker for the simulator, and `marks::injected_bug!` is false outside the simulator.
 
 mod balancing;
 mod clock;
@@ -45,10 +47,12 @@ type Context<'a> = crate::cluster::context::Context<'a, MembershipCall>;
 pub(crate) enum MembershipCall {
     Quorum(raft::RequestId, ApiKey),
     Registration,
-    /// The registration of a node that has the same id as the active controller at this address.
-    Duplicate(Address),
+    /// The BrokerRegistration of a node that has the same `node.id` as the active controller at this address. The node
+    /// exits after the response.
+    DuplicateRegistration(Address),
     ControllerRegistration,
     Heartbeat,
+    /// An ApiVersions request that checks whether another broker is reachable.
     Probe(Peer),
     /// A chunk of this node's metadata, uploaded during a forced recovery of the quorum.
     RecoveryChunk,
@@ -70,15 +74,20 @@ pub(crate) enum MembershipEvent {
     Failed(String),
 }
 
-/// After each input or command, call [`Membership::poll_event`] until it returns `None`.
+/// The cluster membership of one node. After each input or command, call [`Membership::poll_event`] until it returns
+/// `None`.
 #[derive(Debug)]
 pub(crate) struct Membership {
     replica: MetadataReplica,
     lifecycle: BrokerLifecycle,
+    /// Detects full, failed and hanging log directories with a periodic test write, the disk *probe*.
     watchdog: Watchdog,
+    /// Checks with ApiVersions requests that the two brokers with the adjacent ids are reachable.
     neighbours: Neighbours,
+    /// Detects clock skew between this node and the majority of the cluster.
     clock: ClockWatch,
-    /// The system's monotonic and wall-clock time in this iteration of the event loop.
+    /// The time of this event loop iteration according to the operating system. Elsewhere, the wall-clock time may be
+    /// corrected to the cluster's time.
     system: Now,
     /// The end and `kraft.version` of a corrupt metadata log that is being fetched again. Otherwise both are zero.
     log_before_corruption: (OffsetAndEpoch, i16),
@@ -87,7 +96,7 @@ pub(crate) struct Membership {
     request_count: u64,
     /// The quorum's epoch as of the last handled effect.
     epoch: LeaderEpoch,
-    /// The last known leader. It is kept while there is none.
+    /// The last known leader. The value stays while the quorum has no leader.
     last_leader: Option<i32>,
     /// The controller's change that is appended but not committed, and its end offset.
     uncommitted: Option<(ChangeTicket, Offset)>,
@@ -96,18 +105,21 @@ pub(crate) struct Membership {
     /// A write to the metadata log found the disk full, and no probe has found free space since.
     is_log_full: bool,
     /// When the next preferred leader election is due.
-    rebalance_ms: u64,
+    next_preferred_election_ms: u64,
     /// The offset up to which each shard has applied the metadata log.
     applied: Vec<i64>,
     /// The controller to which heartbeats are sent.
     controller: Option<Address>,
     /// When the next controller registration is due, or `None` once it is in the metadata.
-    register_ms: Option<u64>,
+    next_controller_registration_ms: Option<u64>,
     /// When the next warning that there is no active controller is due.
-    warn_ms: u64,
+    next_no_controller_warning_ms: u64,
     is_leaving_quorum: bool,
+    /// The state of a forced recovery (`ringlog cluster recover`), if this node is the surviving controller.
     recovering: recovery::Recovering,
+    /// The upload of this node's newer metadata to the surviving controller of a forced recovery.
     recovery_upload: recovery_upload::RecoveryUpload,
+    /// Detects quorum requests from nodes with conflicting metadata or a duplicate node id.
     sender_checks: sender_checks::SenderChecks,
 }
 
@@ -143,11 +155,11 @@ impl Membership {
             uncommitted: None,
             log_failure: None,
             is_log_full: false,
-            rebalance_ms: 0,
+            next_preferred_election_ms: 0,
             applied: vec![0; usize::from(shards)],
             controller: None,
-            register_ms: Some(0),
-            warn_ms: now.mono_ms + CONTROLLER_WAIT_MS,
+            next_controller_registration_ms: Some(0),
+            next_no_controller_warning_ms: now.mono_ms + CONTROLLER_WAIT_MS,
             is_leaving_quorum: false,
             recovering: recovery::Recovering::default(),
             recovery_upload: recovery_upload::RecoveryUpload::default(),
@@ -155,7 +167,8 @@ impl Membership {
         })
     }
 
-    /// Takes over the state that the previous process left. It must precede any other call. See
+    /// Takes over the state that this node's previous process stored: the contents of the disk probe files, and the
+    /// committed log end. Call it before any other method. See
     /// [`Broker::adopt_previous_run`](crate::Broker::adopt_previous_run).
     pub(crate) fn adopt_previous_run(&mut self, probe_contents: &[Vec<u8>], committed: OffsetAndEpoch) {
         self.lifecycle.probe_files = ProbeFiles::new(probe_contents);
@@ -184,10 +197,10 @@ impl Membership {
         match input {
             ClusterInput::Disk(read) => self.replica.quorum.handle_disk(now.into(), read),
             ClusterInput::SnapshotStored(id, size_bytes) => self.replica.snapshot_stored(id, size_bytes),
-            ClusterInput::MetadataFilesLost => self.replica.replace_log(),
+            ClusterInput::MetadataFilesLost => self.replica.force_snapshot(),
             ClusterInput::MetadataDiskFull => self.is_log_full = true,
             ClusterInput::Leave => self.lifecycle.begin_controlled_shutdown(now.mono_ms),
-            _ => unreachable!("the input is for another machine"),
+            _ => unreachable!("`Membership` does not handle this input"),
         }
     }
 
@@ -200,7 +213,7 @@ impl Membership {
         cluster: &ClusterSettings,
     ) -> Result<(), String> {
         if matches!(call, MembershipCall::Heartbeat) {
-            self.on_clock_verdict(outcome, now.mono_ms);
+            self.on_clock_comparison(outcome, now.mono_ms);
         }
         match call {
             MembershipCall::Quorum(id, key) => self.on_quorum_response(now, id, key, outcome),
@@ -208,7 +221,7 @@ impl Membership {
                 let response = outcome.read(BrokerRegistrationResponse::decode);
                 self.lifecycle.handle_registration_response(response, self.replica.image(), cluster, now.mono_ms)?;
             }
-            MembershipCall::Duplicate(at) => return Err(self.duplicate_id_message(&at)),
+            MembershipCall::DuplicateRegistration(at) => return Err(self.duplicate_id_message(&at)),
             // The response is ignored, because the committed metadata shows whether the registration succeeded.
             MembershipCall::ControllerRegistration => {}
             MembershipCall::Heartbeat => {

@@ -1,9 +1,9 @@
-//! The controller's side of an unfinished [recovery](crate::metadata::recovery). The other nodes' side is in
-//! `recovery_upload`.
+//! The surviving controller's side of an unfinished [forced recovery](crate::metadata::recovery). The other nodes' side
+//! is in `recovery_upload`.
 //!
 //! The survivor, which is the controller that the operator ran `ringlog cluster recover` on, does not become a
 //! candidate until it has [the newest log](crate::cluster::newest_log). A node with a newer log that appears later is
-//! rejected, because the quorum's ordinary response would make it truncate that log.
+//! rejected, because the quorum's ordinary response would make that node truncate its log.
 
 use super::Membership;
 use super::recovery_upload::{NEWER_METADATA_REJECTED, NEWER_METADATA_WANTED};
@@ -23,19 +23,21 @@ use std::collections::BTreeMap;
 
 /// The interval between warnings that name the same nodes.
 const WARN_INTERVAL_MS: u64 = 60_000;
-/// Logs that are this many epochs apart are from before and after an earlier recovery.
-const EPOCHS_APART: i32 = 500;
+/// A forced recovery raises the epoch by 1,000. So two log ends that are at least this many epochs apart are from
+/// before and after an earlier recovery.
+const RECOVERY_EPOCH_GAP_MIN: i32 = 500;
 
-/// What a controller knows about a recovery, beyond the committed metadata.
+/// What a controller knows about a forced recovery, beyond the committed metadata.
 #[derive(Debug, Default)]
 pub(super) struct Recovering {
-    /// The search for the newest log, and the metadata at the end of this node's log.
+    /// The search for the newest log, and the metadata at the end of this node's log. `None` once the search is over.
     search: Option<(Search, MetadataImage)>,
     /// The recovery record at the end of the log, and that end offset. A new leader serves fetches before it has
-    /// applied the record, and uses this until then.
+    /// applied the record, and uses this copy until then.
     logged: Option<(Recovery, i64)>,
-    /// Whether each node's latest fetch was rejected, since the last call of `record_rejected_nodes`.
-    refusals: BTreeMap<i32, bool>,
+    /// Whether each node's latest fetch was rejected because the node has newer metadata.
+    /// `record_nodes_with_newer_metadata` takes the entries.
+    is_ahead_by_node: BTreeMap<i32, bool>,
     /// The nodes that the last warning asked the operator to start, and when the warning is repeated.
     warned: (Vec<i32>, u64),
 }
@@ -43,22 +45,23 @@ pub(super) struct Recovering {
 impl Membership {
     /// Resumes the recovery that was in the log at startup, if any.
     pub(crate) fn resume_recovery(&mut self, now: Now) {
-        let Some(image) = self.replica.recovered.take() else { return };
+        let Some(image) = self.replica.image_with_recovery.take() else { return };
         let (Some(recovery), local_id) = (image.recovery(), image.settings().node_id) else { return };
-        if recovery::is_before_election(&image, local_id) {
+        if recovery::awaits_first_election_after_recovery(&image, local_id) {
             self.recovering.search =
                 Some((Search::new(recovery.clone(), recovery.awaited(&image, local_id), now.mono_ms), image.clone()));
         }
-        self.recovering.logged = Some((recovery, image.version()));
+        self.recovering.logged = Some((recovery, image.end_offset()));
     }
 
-    /// Another node knows that the log is committed up to `end`. If the survivor lacks those records although its log
-    /// ends later, it was restored from a backup and has been the leader since. The other node's log then takes
-    /// precedence.
-    pub(super) fn note_committed_elsewhere(&mut self, end: OffsetAndEpoch) {
+    /// Handles another node's report that the log is committed up to `end`. If the surviving controller lacks those
+    /// records although its log ends later, that controller was restored from a backup and has been the leader since.
+    /// Lowering `included`, the log end that the recovery has kept, then makes the other node's log count as the newer
+    /// one.
+    pub(super) fn observe_committed_end_in_recovery(&mut self, end: OffsetAndEpoch) {
         let Some((Search { recovery, .. }, _)) = &mut self.recovering.search else { return };
         if end <= recovery.included
-            && recovery.included.epoch.saturating_sub(end.epoch) < EPOCHS_APART
+            && recovery.included.epoch.saturating_sub(end.epoch) < RECOVERY_EPOCH_GAP_MIN
             && self.replica.quorum.diverges_from(end)
         {
             recovery.included = OffsetAndEpoch { offset: end.offset - 1, ..end };
@@ -101,10 +104,10 @@ impl Membership {
         }
 
         let is_newer = match &self.recovering.logged {
-            Some((recovery, offset)) if image.version() < *offset => recovery.lacks(end),
+            Some((recovery, offset)) if image.end_offset() < *offset => recovery.lacks(end),
             _ => image.recovery()?.lacks(end),
         };
-        self.recovering.refusals.insert(node, is_newer);
+        self.recovering.is_ahead_by_node.insert(node, is_newer);
         is_newer.then_some(NEWER_METADATA_REJECTED)
     }
 
@@ -131,12 +134,12 @@ impl Membership {
                     end.epoch
                 );
                 search.adopt(recovery.clone(), recovery.awaited(&image, local_id));
-                self.recovering.logged = Some((recovery, image.version()));
+                self.recovering.logged = Some((recovery, image.end_offset()));
                 *own = image;
             }
             Err(error) => {
                 tracing::error!("node {node} has newer metadata, which this node cannot use: {error}");
-                search.pass_over(node);
+                search.skip_node(node);
             }
         }
         true
@@ -146,7 +149,7 @@ impl Membership {
     pub(crate) fn drive_recovery(&mut self, now: Now, timer: &mut Timer) {
         let Recovering { search: Some((search, _)), warned, .. } = &mut self.recovering else { return };
         // Postpone the usual warning that there is no controller, which would name the wrong cause.
-        self.warn_ms = timer.now_ms + CONTROLLER_WAIT_MS;
+        self.next_no_controller_warning_ms = timer.now_ms + CONTROLLER_WAIT_MS;
 
         if search.is_over(timer) {
             self.recovering.search = None;
@@ -167,18 +170,19 @@ impl Membership {
         }
     }
 
-    /// Records the rejected nodes in the metadata, so that every broker can report them.
-    pub(super) fn record_rejected_nodes(&mut self, plan: &mut Plan) {
-        let refusals = std::mem::take(&mut self.recovering.refusals);
+    /// Records which nodes were rejected because they have newer metadata than a forced recovery kept, so that every
+    /// broker can report them.
+    pub(super) fn record_nodes_with_newer_metadata(&mut self, plan: &mut Plan) {
+        let is_ahead_by_node = std::mem::take(&mut self.recovering.is_ahead_by_node);
         let Some(old) = plan.image().recovery() else { return };
         let mut new = old.clone();
-        for (node, is_refused) in refusals {
-            if !is_refused {
+        for (node, is_ahead) in is_ahead_by_node {
+            if !is_ahead {
                 new.refused.remove(&node);
             } else if new.refused.insert(node) {
                 tracing::error!(
                     "node {node} has newer metadata than the recovered quorum, so it cannot join. Repeat the recovery to use that \
-                     metadata, or give it up with `ringlog cluster recover --finish --yes`"
+                     metadata, or discard it with `ringlog cluster recover --finish --yes`"
                 );
             }
         }

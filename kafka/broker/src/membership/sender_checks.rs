@@ -4,19 +4,20 @@
 //!
 //! | The sender | Result |
 //! |---|---|
-//! | addresses this node as a voter, but this node has just started as its own cluster (*) | This node exits |
+//! | addresses this node as a voter, but this node has just created a single-node cluster (*) | This node exits |
 //! | has a log of another [origin](crate::cluster::provenance::LogOrigin) | It is rejected, and keeps its log |
 //! | knows of committed records that this leader lacks | It is rejected, and keeps its log |
 //! | knows of committed records that this voter lacks | [No vote without them](raft::Quorum::learn_committed) |
-//! | is a rejected [duplicate](crate::controller::duplicates) | It can fetch, but gets no vote and does not count |
+//! | is a rejected [duplicate](crate::controller::duplicates) | It gets no vote; its fetches acknowledge nothing |
 //! | may be a duplicate | It cannot change the voter's address yet |
 //!
-//! (*) Only if this node has the sender's cluster id, or no topics.
+//! (*) That happens when a voter restarts with an empty disk and formats it. The check applies only if this node has
+//! the sender's cluster id, or no topics.
 
 use super::Membership;
 use crate::Chunk;
-use crate::cluster::provenance::{PROCESSES_MAX, SenderInfo};
-use crate::controller::duplicates::{self, Attempts};
+use crate::cluster::provenance::{INCARNATION_IDS_MAX, SenderInfo};
+use crate::controller::duplicates::{self, RejectedRegistrations};
 use crate::controller::incumbents::{Fetch, FetchersByNodeId};
 use crate::controller::plan::Plan;
 use crate::io::Now;
@@ -29,18 +30,19 @@ use protocol::{ErrorCode, Uuid};
 use raft::{OffsetAndEpoch, ReplicaKey};
 use std::collections::BTreeMap;
 
-/// The top-level error for a node whose committed metadata the receiver lacks. It is sent only to nodes that understand
-/// it.
+/// The top-level error with which a node rejects a sender whose committed metadata it lacks. Kafka has no such error,
+/// so Ringlog reuses a code that the quorum's APIs never return. Only senders that attach a `SenderInfo` get it.
 pub(super) const COMMITTED_METADATA_CONFLICT: ErrorCode = ErrorCode::InconsistentTopicId;
 
-/// For this long after startup, a single node exits if it is addressed as a voter. Running peers send a request within
-/// one second.
+/// For this long after startup, a single-node cluster exits if another node addresses it as a voter
+/// (`has_created_second_cluster`). If the node has former peers that are running, they send a request within one
+/// second.
 const NEW_CLUSTER_MS: u64 = 10_000;
 const WARN_INTERVAL_MS: u64 = 60_000;
 /// A metadata conflict is reported for this long after a controller last rejected this node. The node retries far more
 /// often than that, so a lasting conflict is reported without gaps.
 const CONFLICT_MS: u64 = 15_000;
-/// The maximum number of duplicates that wait for the controller's periodic tasks.
+/// The maximum number of detected duplicate processes that wait for `record_duplicates` to write them to the metadata.
 const DETECTED_DUPLICATES_MAX: usize = 64;
 
 /// The result of checking a request's sender.
@@ -54,22 +56,26 @@ pub(crate) enum SenderVerdict {
 
 #[derive(Debug, Default)]
 pub(super) struct SenderChecks {
-    /// The log end that a previous process knew to be committed.
+    /// The committed log end that this node's previous process stored on disk.
     pub(super) stored_committed: OffsetAndEpoch,
-    /// The node that knows of the newest committed records that this one lacks.
+    /// The node that has reported the highest committed log end that this node has not reached. Warnings name that
+    /// node.
     pub(super) most_advanced_node: Option<i32>,
     /// This process has been rejected because another running process has the same `node.id`.
-    pub(super) is_rejected: bool,
-    /// The process that fetches under each node id, to detect duplicates. Used only while this node is the leader.
+    pub(super) is_rejected_as_duplicate: bool,
+    /// The incarnation id of the process that fetches under each node id, to detect duplicates. Used only while this
+    /// node is the leader.
     pub(super) fetchers_by_node_id: FetchersByNodeId,
-    /// The duplicates that have fetched since the controller's last periodic tasks, each with the processes that have
-    /// used its log directory.
+    /// The duplicate processes that `record_duplicates` has yet to write to the metadata, by incarnation id. Each comes
+    /// with the incarnation ids that have used its log directory, if those are known.
     detected_duplicates: BTreeMap<Uuid, (Duplicate, Vec<Uuid>)>,
     started_ms: u64,
     /// When a controller last rejected this node with [`COMMITTED_METADATA_CONFLICT`].
     rejected_ms: Option<u64>,
-    /// When the next warning is due about a rejection by this node, and about a rejection of this node.
-    warn_ms: [u64; 2],
+    /// When this node may next log that it has rejected another node.
+    next_sender_rejected_warning_ms: u64,
+    /// When this node may next log that a controller has rejected it.
+    next_own_rejection_warning_ms: u64,
 }
 
 impl SenderChecks {
@@ -91,7 +97,7 @@ impl Membership {
         SenderInfo {
             origin: self.replica.origin.id,
             committed: self.committed_end(),
-            processes: self.lifecycle.incarnation_ids().take(PROCESSES_MAX).collect(),
+            incarnation_ids: self.lifecycle.incarnation_ids().take(INCARNATION_IDS_MAX).collect(),
             address: listener.map(|it| it.advertised.to_string()),
         }
     }
@@ -108,7 +114,7 @@ impl Membership {
         let sender = request.body(|reader, version| SenderInfo::decode(body, reader, version));
         let (Ok(Some(sender)), Some(id)) = (sender, sender_id(body)) else { return SenderVerdict::Accepted };
         let (image, peer) = (self.replica.image(), request.client.peer.ip());
-        if self.is_second_cluster(now, body, &sender) {
+        if self.has_created_second_cluster(now, body, &sender) {
             return SenderVerdict::Fatal(format!(
                 "node {id} at {peer} has this node as a voter of its cluster, so this node has created a second cluster. Is its disk \
                  mounted? To rebuild it, start it with an empty log directory and without formatting, and name another controller \
@@ -121,9 +127,9 @@ impl Membership {
             return SenderVerdict::Accepted;
         }
 
-        let is_rejected = duplicates::is_rejected(image, id, &sender.processes);
+        let is_rejected = duplicates::is_rejected(image, id, &sender.incarnation_ids);
         if self.conflicts_with_sender(body, &sender) {
-            if is_due(&mut self.sender_checks.warn_ms[0], now) {
+            if is_due(&mut self.sender_checks.next_sender_rejected_warning_ms, now) {
                 tracing::error!(
                     "node {id} at {peer} has committed metadata that this node lacks, so they cannot work together: a majority \
                      of the voters was formatted again, or restored from a backup. See \"Controllers without the committed \
@@ -134,15 +140,17 @@ impl Membership {
         }
 
         // Learn what the sender knows to be committed before the quorum handles the request, which may be a vote.
-        self.note_committed_elsewhere(sender.committed);
+        self.observe_committed_end_in_recovery(sender.committed);
         let missing = self.replica.quorum.unfetched_committed_end();
         self.replica.quorum.learn_committed(now.into(), sender.committed);
         if self.replica.quorum.unfetched_committed_end() > missing {
             self.sender_checks.most_advanced_node = Some(id);
         }
 
-        let is_newcomer =
-            sender.processes.first().is_some_and(|it| self.sender_checks.fetchers_by_node_id.is_newcomer(id, *it));
+        let may_be_duplicate = sender
+            .incarnation_ids
+            .first()
+            .is_some_and(|it| self.sender_checks.fetchers_by_node_id.is_newcomer(id, *it));
         match body {
             raft::Request::Fetch(fetch) => {
                 self.detect_duplicate_controller(now, fetch, (sender, is_rejected), cluster);
@@ -151,7 +159,7 @@ impl Membership {
                 }
                 SenderVerdict::Accepted
             }
-            raft::Request::UpdateRaftVoter(_) if is_newcomer && self.replica.quorum.kraft_version() > 0 => {
+            raft::Request::UpdateRaftVoter(_) if may_be_duplicate && self.replica.quorum.kraft_version() > 0 => {
                 SenderVerdict::Rejected(ErrorCode::RequestTimedOut)
             }
             raft::Request::BeginQuorumEpoch(_) | raft::Request::EndQuorumEpoch(_) => SenderVerdict::Accepted,
@@ -163,7 +171,7 @@ impl Membership {
     /// Whether this node has bootstrapped a new cluster by mistake. If a cluster's first node restarts with an empty
     /// disk, nothing on that disk shows that it once had peers. Only the requests that those peers keep sending reveal
     /// it.
-    fn is_second_cluster(&self, now: Now, body: &raft::Request<'_>, sender: &SenderInfo) -> bool {
+    fn has_created_second_cluster(&self, now: Now, body: &raft::Request<'_>, sender: &SenderInfo) -> bool {
         let image = self.replica.image();
         let local_id = image.settings().node_id;
         let receiver = match body {
@@ -201,18 +209,20 @@ impl Membership {
     pub(super) fn on_committed_metadata_conflict(&mut self, now: Now) {
         self.sender_checks.rejected_ms = Some(now.mono_ms);
         // Postpone the warning that there is no controller, which would be misleading.
-        self.warn_ms = now.mono_ms + CONTROLLER_WAIT_MS;
-        if is_due(&mut self.sender_checks.warn_ms[1], now) {
+        self.next_no_controller_warning_ms = now.mono_ms + CONTROLLER_WAIT_MS;
+        if is_due(&mut self.sender_checks.next_own_rejection_warning_ms, now) {
             tracing::error!(
                 "a controller lacks metadata that this node knows to be committed: a majority of the voters was formatted again, or \
-                 restored from a backup. This node keeps its metadata and records, and waits. To go on with them, stop all nodes, \
+                 restored from a backup. This node keeps its metadata and records, and waits. To keep them, stop all nodes, \
                  move the log directories of those voters away, and run `ringlog cluster recover` on a controller that kept its \
-                 disk. An only voter keeps its directory, and is recovered itself. To give them up, start this node with an empty log directory"
+                 disk. If the quorum has a single voter, keep its log directory and run that command on it. To discard this \
+                 node's metadata and records instead, start this node with an empty log directory"
             );
         }
     }
 
-    /// On the leader, detects a duplicate of a dedicated controller. Duplicate brokers are detected when they register.
+    /// On the leader, detects a second process with the `node.id` of a controller-only node, from the Fetch requests of
+    /// the two. Duplicate brokers are detected when they register.
     fn detect_duplicate_controller(
         &mut self,
         now: Now,
@@ -223,7 +233,7 @@ impl Membership {
         let (quorum, image, id) = (&self.replica.quorum, self.replica.image(), fetch.replica_state.replica_id);
         let position = fetch.topics.first().and_then(|it| it.partitions.first());
         let (Some(&process), Some(position), raft::State::Leader) =
-            (sender.processes.first(), position, quorum.state())
+            (sender.incarnation_ids.first(), position, quorum.state())
         else {
             return;
         };
@@ -231,7 +241,7 @@ impl Membership {
         let address = sender.address.as_deref().map(duplicates::printable);
         let this = Duplicate { broker_id: id, incarnation_id: process, address };
         let detected = if is_rejected {
-            Some((this, sender.processes))
+            Some((this, sender.incarnation_ids))
         } else if id == image.settings().node_id {
             self.lifecycle.incarnation_ids().all(|own| own != process).then_some((this, Vec::new()))
         } else {
@@ -261,13 +271,13 @@ impl Membership {
         }
     }
 
-    /// Writes the detected processes with a duplicate node id to the metadata. The active controller never counts as a
-    /// duplicate: if it was once rejected, the operator has since forced a recovery of the quorum on it.
-    pub(super) fn record_duplicates(&mut self, plan: &mut Plan, attempts: &mut Attempts, now_ms: u64) {
+    /// Writes the detected processes with a duplicate node id to the metadata. Also removes this node from that list: a
+    /// rejected process can have become the active controller only because the operator ran a forced recovery on it.
+    pub(super) fn record_duplicates(&mut self, plan: &mut Plan, rejected: &mut RejectedRegistrations, now_ms: u64) {
         for (duplicate, earlier) in std::mem::take(&mut self.sender_checks.detected_duplicates).into_values() {
-            attempts.reject(plan, duplicate, &earlier, now_ms);
+            rejected.reject(plan, duplicate, &earlier, now_ms);
         }
-        if self.sender_checks.is_rejected {
+        if self.sender_checks.is_rejected_as_duplicate {
             duplicates::readmit(plan, &Vec::from_iter(self.lifecycle.incarnation_ids()));
         }
     }
@@ -278,7 +288,7 @@ impl Membership {
         let (id, refused) = (image.settings().node_id, image.duplicates());
         let is_rejected = !refused.is_empty()
             && duplicates::is_rejected(image, id, &Vec::from_iter(self.lifecycle.incarnation_ids()));
-        if is_rejected && !self.sender_checks.is_rejected && !cluster.is_broker {
+        if is_rejected && !self.sender_checks.is_rejected_as_duplicate && !cluster.is_broker {
             tracing::error!(
                 "this log directory was refused as a duplicate of controller {id}, so this node does not vote; give each node a \
                  node.id of its own. To replace that controller with this node, stop it, and start this one with an empty log directory"
@@ -289,9 +299,9 @@ impl Membership {
         // process, which must then register again.
         let registered = image.members().controllers.get(&id).map(|it| it.incarnation_id);
         if !is_rejected && refused.iter().any(|it| Some(it.incarnation_id) == registered) {
-            self.register_ms.get_or_insert(0);
+            self.next_controller_registration_ms.get_or_insert(0);
         }
-        self.sender_checks.is_rejected = is_rejected;
+        self.sender_checks.is_rejected_as_duplicate = is_rejected;
         self.replica.quorum.abstain(now.into(), is_rejected);
     }
 }

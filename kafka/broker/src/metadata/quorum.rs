@@ -1,29 +1,30 @@
-//! What the metadata log says of its own voters. With `kraft.version` 0 they are in the configuration and nothing is said here.
+//! The quorum's state according to the metadata log's control records. With `kraft.version` 0 the voters are in the
+//! configuration, and the log has no voter set.
 
 use protocol::messages::quorum_records::{Endpoint, KRaftVersionFeature, Voter};
 use protocol::messages::{KRaftVersionRecord, SnapshotHeaderRecord, VotersRecord};
 use protocol::metadata_record::QuorumRecord;
 use protocol::{Reader, Uuid, Writer};
 
-/// The kind of a control record with voters.
+/// The control record type of a `VotersRecord`.
 const VOTERS: i16 = 6;
 
-/// The state of the voters.
+/// The quorum's epoch and voter set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumState {
-    /// The newest epoch that anything was written in.
+    /// The highest leader epoch in the log.
     pub epoch: i32,
-    /// `kraft.version`: from 1 on the voters are in the log.
+    /// `kraft.version`. From level 1 on, the voter set is stored in the log.
     version: i16,
-    /// The newest record of them, as it came.
+    /// The latest `VotersRecord`, still encoded.
     voters: Vec<u8>,
-    /// Who could vote when the last leader was elected, wherever the voters are written down.
-    electorate: Vec<i32>,
+    /// The voters at the last leader election, whether the voter set is static or stored in the log.
+    last_election_voters: Vec<i32>,
 }
 
 impl QuorumState {
-    /// One voter, in the log; `listener`, `host` and `port` are where brokers reach it.
-    pub fn alone(node: i32, directory: Uuid, listener: &str, host: &str, port: u16) -> Self {
+    /// A quorum with a single voter, stored in the log. `listener`, `host` and `port` are its endpoint for brokers.
+    pub fn single_voter(node: i32, directory: Uuid, listener: &str, host: &str, port: u16) -> Self {
         let voter = Voter {
             voter_id: node,
             voter_directory_id: directory,
@@ -34,17 +35,17 @@ impl QuorumState {
         let record = QuorumRecord::Voters(VotersRecord { version_: 0, voters: vec![voter] });
         #[expect(clippy::expect_used, reason = "version 0 has every field")]
         record.encode(&mut w).expect("it can be written");
-        Self { epoch: 0, version: 1, voters: w.into_bytes().unwrap_or_default(), electorate: vec![node] }
+        Self { epoch: 0, version: 1, voters: w.into_bytes().unwrap_or_default(), last_election_voters: vec![node] }
     }
 
-    /// Ids and directories of the voters, where the log names them.
+    /// The node id and directory id of each voter. Empty unless the log has a voter set.
     pub fn voters(&self) -> Vec<(i32, Uuid)> {
         let record = VotersRecord::decode(&mut Reader::new(&self.voters), 0).ok();
         let voters = record.into_iter().flat_map(|record| record.voters);
         voters.map(|voter| (voter.voter_id, voter.voter_directory_id)).collect()
     }
 
-    /// Host and port of each listener of the voters, where the log names them.
+    /// The host and port of every voter's listeners. Empty unless the log has a voter set.
     pub fn voter_endpoints(&self) -> Vec<(String, u16)> {
         let record = VotersRecord::decode(&mut Reader::new(&self.voters), 0).ok();
         let endpoints = record.into_iter().flat_map(|record| record.voters).flat_map(|voter| voter.endpoints);
@@ -56,24 +57,24 @@ impl QuorumState {
         self.version
     }
 
-    /// Who could vote in the last election, as far as the log has it.
-    pub fn electorate(&self) -> &[i32] {
-        &self.electorate
+    /// The voters that the latest LeaderChange record lists.
+    pub fn last_election_voters(&self) -> &[i32] {
+        &self.last_election_voters
     }
 
-    /// Takes note of a control record.
-    pub(super) fn note(&mut self, record: &QuorumRecord<'_>, value: &[u8]) {
+    /// Applies a control record. `value` is its encoded form.
+    pub(super) fn apply_control_record(&mut self, record: &QuorumRecord<'_>, value: &[u8]) {
         match record {
             QuorumRecord::KRaftVersion(record) => self.version = record.k_raft_version,
             QuorumRecord::Voters(_) => self.voters = value.to_vec(),
             QuorumRecord::LeaderChange(change) => {
-                self.electorate = change.voters.iter().map(|voter| voter.voter_id).collect();
+                self.last_election_voters = change.voters.iter().map(|voter| voter.voter_id).collect();
             }
             _ => {}
         }
     }
 
-    /// The records that a checkpoint begins with.
+    /// The control records at the start of a snapshot.
     pub(crate) fn header(&self, now_ms: i64) -> Vec<QuorumRecord<'_>> {
         let header = SnapshotHeaderRecord { version_: 0, last_contained_log_timestamp: now_ms };
         let mut records = vec![QuorumRecord::SnapshotHeader(header)];

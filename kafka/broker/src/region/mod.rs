@@ -1,7 +1,7 @@
-//! A cluster as one of two regions. Each shard of a follower asks where its peer's partitions are led, and [fetchers](crate::fetcher)
-//! copy them. The active controller does the rest: roles ([`lead`], [`promotion`]), [`topics`], group [`offsets`], the settings of
-//! [`clients`], the status [`report`], and a failover's consistent [`cut`].
-//! The bucket of a [backup](crate::backup) counts as one more follower.
+//! Cross-region replication. Each shard of a follower region polls its peer's metadata (a *look*) to find the partition
+//! leaders, and [fetchers](crate::fetcher) replicate from them. The active controller does the rest: roles ([`lead`],
+//! [`promotion`]), [`topics`], group [`offsets`], the settings of [`clients`], the status [`report`], and a failover's
+//! consistent [`cut`]. The bucket of a [backup](crate::backup) counts as one more follower.
 
 pub(crate) mod baseline;
 pub(crate) mod catalog;
@@ -36,32 +36,33 @@ use raft::Address;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Milliseconds between two looks at the peer, at least; each partition adds half a millisecond.
-const LOOK_MS: u64 = 1_000;
-/// The same after a failure, or after a fetch has met another leader.
-const LOOK_AGAIN_MS: u64 = 100;
-/// The same while the peer is there and refuses, which it writes into its log each time.
-const LOOK_REFUSED_MS: u64 = 5_000;
+/// The minimum interval between two polls of the peer's metadata, in milliseconds. Each partition adds half a
+/// millisecond.
+const REFRESH_INTERVAL_MS: u64 = 1_000;
+/// The interval after a failure, or after a fetch has found that a leader changed.
+const REFRESH_BACKOFF_MS: u64 = 100;
+/// The interval while the peer rejects the requests, because it logs each rejection.
+const REFRESH_REFUSED_BACKOFF_MS: u64 = 5_000;
 /// How long a reported connection failure stands before another may replace it.
 const FAULT_MS: u64 = 15_000;
-/// Milliseconds that the peer has for an answer.
+/// The timeout for the peer's response, in milliseconds.
 const CALL_MS: u64 = 5_000;
-/// Metadata names the ids of topics from this version on.
+/// The first Metadata version with topic ids.
 const IDS_SINCE: i16 = 12;
 /// Addresses of the peer that are stored in the metadata.
 const STORED_BROKERS_MAX: usize = 32;
 
-/// What a call for the region is about.
+/// Identifies the purpose of a request that the region link has sent.
 #[derive(Debug)]
 pub(crate) enum RegionCall {
-    /// At that address.
-    Look(Address),
+    /// A poll of the peer's metadata at this address.
+    PeerMetadata(Address),
     /// With the [`Duties::run`] that made it.
     Duty(u64, Duty),
     Report,
 }
 
-/// What the rest of the shard has to know.
+/// An event for the rest of the shard.
 #[derive(Debug)]
 pub(crate) enum RegionEvent {
     /// Any partition may have to be fetched from another of the peer's brokers.
@@ -70,7 +71,7 @@ pub(crate) enum RegionEvent {
     PeerResponded(Option<u64>),
 }
 
-/// What a call of the active controller is about.
+/// Identifies the purpose of a request that the active controller has sent.
 #[derive(Debug)]
 pub(crate) enum Duty {
     /// The peer's own settings and those of these topics, by the cluster id that it had.
@@ -142,13 +143,13 @@ pub(crate) struct Region {
     peer: Option<Arc<Peer>>,
     /// The values that `peer` was found by.
     named: (Option<String>, Option<String>),
-    /// When the last look ended, and the next one is due; never while one is under way.
-    looked_ms: u64,
+    /// When the last metadata refresh ended, and the next one is due; never while one is under way.
+    last_refresh_ms: u64,
     due_ms: u64,
-    /// Which of the peer's addresses is asked.
+    /// Selects the peer's address to poll next.
     turn: usize,
-    /// Those at which another cluster answers.
-    strangers: Vec<Address>,
+    /// The addresses at which a different cluster responds.
+    wrong_cluster_addresses: Vec<Address>,
     duties: Duties,
     events: VecDeque<RegionEvent>,
     is_stopped: bool,
@@ -227,14 +228,14 @@ impl Peer {
 }
 
 impl Region {
-    /// A fetch has failed in a way that the peer's metadata may explain.
+    /// Schedules a metadata refresh, after a fetch error that stale metadata may have caused.
     pub(crate) fn schedule_refresh(&mut self) {
-        if self.due_ms != u64::MAX && self.due_ms > self.looked_ms + LOOK_AGAIN_MS {
-            (self.due_ms, self.turn) = (self.looked_ms + LOOK_AGAIN_MS, self.turn + 1);
+        if self.due_ms != u64::MAX && self.due_ms > self.last_refresh_ms + REFRESH_BACKOFF_MS {
+            (self.due_ms, self.turn) = (self.last_refresh_ms + REFRESH_BACKOFF_MS, self.turn + 1);
         }
     }
 
-    /// All that the peer is known to be reached at, each once.
+    /// All known addresses of the peer, without duplicates.
     fn addresses(&self, image: &MetadataImage) -> Vec<Address> {
         let mut all: Vec<Address> = self.peer.iter().flat_map(|peer| peer.brokers.values()).cloned().collect();
         let named = image.region_value(PEER).and_then(region::parse_peers).unwrap_or_default();
@@ -266,7 +267,7 @@ impl Region {
             self.duties.offsets.due_ms = 0; // The report repeats it.
         }
         if is_other {
-            (self.peer, self.strangers) = (None, Vec::new());
+            (self.peer, self.wrong_cluster_addresses) = (None, Vec::new());
             self.events.push_back(RegionEvent::PeerResponded(None));
             cx.links.disconnect(&|_, channel| channel.is_between_regions());
         }
@@ -321,7 +322,7 @@ impl Region {
             let addresses = self.addresses(cx.image);
             let Some(to) = self.turn.checked_rem(addresses.len()).map(|at| &addresses[at]) else { return };
             self.due_ms = u64::MAX;
-            cx.call(to, Channel::Region, metadata_call(), RegionCall::Look(to.clone()));
+            cx.call(to, Channel::Region, metadata_call(), RegionCall::PeerMetadata(to.clone()));
         }
         if leads {
             self.decide_promotion(cx, timer);
@@ -341,7 +342,7 @@ impl Region {
         let duties = &self.duties;
         match about {
             RegionCall::Report => {}
-            RegionCall::Look(at) => self.looked(cx, &at, outcome),
+            RegionCall::PeerMetadata(at) => self.handle_peer_metadata(cx, &at, outcome),
             RegionCall::Duty(run, _) if run != duties.run || duties.is_outdated => {}
             RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(cx, &id, &topics, outcome),
             RegionCall::Duty(_, Duty::Clients(version)) => self.clients_answered(cx, version, outcome),
@@ -353,17 +354,17 @@ impl Region {
         }
     }
 
-    fn looked(&mut self, cx: &mut Context<'_>, at: &Address, outcome: &Outcome<impl Chunk>) {
+    fn handle_peer_metadata(&mut self, cx: &mut Context<'_>, at: &Address, outcome: &Outcome<impl Chunk>) {
         let now_ms = cx.now.mono_ms;
         let mut peer = outcome.read(MetadataResponse::decode).ok().as_ref().and_then(Peer::of);
         let is_wrong = |id: &str| {
             cx.image.region_value(PEER_ID).is_some_and(|meant| meant != id) || cx.image.cluster_id() == Some(id)
         };
         if peer.is_some() {
-            self.strangers.retain(|known| known != at);
+            self.wrong_cluster_addresses.retain(|known| known != at);
         }
         if let Some(other) = peer.take_if(|peer| is_wrong(&peer.cluster_id)) {
-            self.strangers.push(at.clone());
+            self.wrong_cluster_addresses.push(at.clone());
             self.peer = None;
             self.events.push_back(RegionEvent::PeerResponded(None));
             self.events.push_back(RegionEvent::LeadersChanged);
@@ -371,7 +372,7 @@ impl Region {
             cx.note_trouble(Some(format!("{host}:{port} belongs to cluster {id}, which is not the other region")));
         }
         let fault = cx.links.fault(at).map(|fault| format!("{at} cannot be reached: {fault}"));
-        let pause_ms = if fault.is_some() { LOOK_REFUSED_MS } else { LOOK_AGAIN_MS };
+        let pause_ms = if fault.is_some() { REFRESH_REFUSED_BACKOFF_MS } else { REFRESH_BACKOFF_MS };
         // Each is a record of the metadata log, so addresses that fail in turn replace one another only slowly.
         let is_stale = now_ms >= self.duties.fault_stale_ms;
         let reported = cx.image.region_value(TROUBLE).unwrap_or_default();
@@ -382,14 +383,14 @@ impl Region {
             cx.note_trouble(fault);
         }
 
-        self.looked_ms = now_ms;
+        self.last_refresh_ms = now_ms;
         let Some(peer) = peer.filter(|_| cx.image.region_role() != RegionRole::First) else {
             (self.due_ms, self.turn) = (now_ms + pause_ms, self.turn + 1);
             // After an outage a connection that has waited through it would be slow to try again.
             return cx.links.disconnect(&|to, channel| channel.is_between_regions() && to == at);
         };
         let partitions: usize = peer.topics.values().map(|topic| topic.leaders.len()).sum();
-        self.due_ms = now_ms + LOOK_MS + partitions as u64 / 2;
+        self.due_ms = now_ms + REFRESH_INTERVAL_MS + partitions as u64 / 2;
         self.events.push_back(RegionEvent::PeerResponded(Some(now_ms)));
         if self.peer.as_deref() != Some(&peer) {
             self.events.push_back(RegionEvent::LeadersChanged);

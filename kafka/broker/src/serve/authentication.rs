@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Bad credentials get SASL_AUTHENTICATION_FAILED, which clients do not retry. If the broker is at fault, it closes the
-//! connection without a response, so that the client retries.
+//! connection without a response, so that the client retries. A broker listener opens only after the metadata is loaded,
+//! but a controller listener has to open before, and an OAuth provider's keys can be missing at any time.
 
 use super::connections::{Context, connection_context};
 use super::host::{Control, Effect};
@@ -55,7 +56,7 @@ impl Connections {
 
         // SASL takes precedence over a client certificate.
         let name = match &settings.cluster {
-            Some(_) if client.is_at_controller => settings.controller_listener_at(client.local),
+            Some(_) if client.is_on_controller_listener => settings.controller_listener_at(client.local),
             _ => settings.listener_at(client.local),
         };
 
@@ -89,8 +90,8 @@ impl Connections {
             (Some(_), _) => {}
         }
 
-        let is_inter_broker = client.is_at_controller || settings.inter_broker_listener() == Some(name);
-        let quorum_epoch = quorum_epoch.filter(|_| client.is_at_controller);
+        let is_inter_broker = client.is_on_controller_listener || settings.inter_broker_listener() == Some(name);
+        let quorum_epoch = quorum_epoch.filter(|_| client.is_on_controller_listener);
         self.add(conn, Conn { auth, quorum_epoch, ..Conn::new(client) });
         match refusal {
             Some(reason) => self.reject(cx, conn, 0, reason, None),
@@ -115,8 +116,12 @@ impl Connections {
         };
 
         let (offer, is_first) = (&auth.listener.offers[auth.offer_index], auth.deadline_ms.is_some());
-        let mut users =
-            KnownUsers { image: cx.image, state: cx.scram, is_at_controller: client.is_at_controller, now: cx.now };
+        let mut users = KnownUsers {
+            image: cx.image,
+            state: cx.scram,
+            is_on_controller_listener: client.is_on_controller_listener,
+            now: cx.now,
+        };
         let step = match exchange.step(offer, message, cx.now.wall_ms, &mut users) {
             Step::Proven(_, Proven { name, .. }) if !is_first && client.principal() != format!("User:{name}") => {
                 let (old, new) = (client.principal().replacen(':', ".", 1), printable(&name));
@@ -132,7 +137,10 @@ impl Connections {
         match step {
             Step::Unready => {
                 let why = match offer.mechanism() {
-                    Mechanism::Bearer => "the OAUTHBEARER provider's JWKS has not been loaded yet",
+                    Mechanism::Bearer => {
+                        "the OAUTHBEARER provider's JWKS has not been loaded yet, or is older than the token's key"
+                    }
+                    _ if cx.image.cluster_id().is_none() => "this node has not loaded its SCRAM users yet",
                     _ => "its credential was loaded or replaced during authentication, so it has to try again",
                 };
                 self.reject(cx, conn, 0, why.to_owned(), None);

@@ -1,7 +1,7 @@
 //! Routes requests about one group to the shard that owns the group, and performs the group coordinator's outputs.
 
 use crate::Broker;
-use crate::connections::heartbeat_hold::{HeartbeatHold, HoldEndReason, OpenHeartbeat};
+use crate::connections::heartbeat_hold::{HeartbeatHold, HoldEndReason, PendingHeartbeat};
 use crate::group::service::GroupEvent;
 use crate::io::{ConnId, ShardId};
 use crate::metadata::{CoordinatorType, restore};
@@ -53,8 +53,8 @@ impl<S: Storage> Broker<S> {
         Ok(())
     }
 
-    /// Whether a request to a coordinator must be retried because a restore is in progress. A consumer that found no
-    /// committed offset would reset its position.
+    /// Whether a request to a coordinator must be retried because the cluster is being restored from a backup. A
+    /// consumer that found no committed offset would reset its position.
     pub(crate) fn awaits_restore(&self, request: &Request<S::Chunk>) -> bool {
         self.image.is_restoring()
             && (request.header.client_id.as_deref() != Some(restore::CLIENT_ID)
@@ -82,14 +82,15 @@ impl<S: Storage> Broker<S> {
         CoordinatorType::Groups.shard(&self.image, group, self.shard_count).unwrap_or(self.shard)
     }
 
-    /// Records that the response to this heartbeat may be held, so that the connection's next request can end the hold.
+    /// Records that the response to this heartbeat may be held like a long poll (`group/hold.rs`), so that the
+    /// connection's next request can end the hold.
     pub(crate) fn track_holdable_heartbeat(&mut self, request: &Request<S::Chunk>, group: &str) {
         if request.client.heartbeat_hold == HeartbeatHold::None || request.origin.shard != self.shard {
             return;
         }
         let owner = self.group_owner(group);
         if let Some(conn) = self.connections.by_id.get_mut(&request.origin.conn) {
-            conn.open_heartbeat = Some(OpenHeartbeat { seq: request.origin.seq, owner });
+            conn.pending_heartbeat = Some(PendingHeartbeat { seq: request.origin.seq, owner });
         }
     }
 
@@ -97,7 +98,7 @@ impl<S: Storage> Broker<S> {
     /// coordinator's shard cannot overtake the heartbeat itself.
     pub(crate) fn end_heartbeat_hold(&mut self, conn: ConnId, reason: HoldEndReason) {
         if let Some(open) =
-            self.connections.by_id.get_mut(&conn).and_then(|connection| connection.open_heartbeat.take())
+            self.connections.by_id.get_mut(&conn).and_then(|connection| connection.pending_heartbeat.take())
         {
             self.send(open.owner, ShardMessage::EndHeartbeatWait { conn, ending: reason });
         }
@@ -108,7 +109,7 @@ impl<S: Storage> Broker<S> {
         while let Some(event) = self.coordinators.groups.poll_event(self.now, &self.image) {
             match event {
                 GroupEvent::Append(append) => self.append_for(CoordinatorType::Groups, append),
-                GroupEvent::Persist(token, key, operation) => {
+                GroupEvent::ShareStateOperation(token, key, operation) => {
                     self.persister.submit(self.now, Caller::Group(token), key, operation)
                 }
                 GroupEvent::Respond(origin, header, reply) => {

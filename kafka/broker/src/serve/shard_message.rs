@@ -46,7 +46,8 @@ pub enum ShardMessage<C: Chunk> {
     ForwardedResponse { origin: Origin, parts: Vec<ReplyPart<C>> },
     /// Closes the connection of a request, in place of a response. The reason is logged.
     CloseConnection { origin: Origin, reason: String },
-    /// The group coordinator must respond now to the held heartbeat of one of the sender's connections.
+    /// Ends a heartbeat hold (`group/hold.rs`): the group coordinator must respond now to the held heartbeat of the
+    /// sender's connection `conn`. `ending` is the reason.
     EndHeartbeatWait { conn: ConnId, ending: HoldEndReason },
 
     /// A query for the receiver's group coordinator.
@@ -69,7 +70,7 @@ pub enum ShardMessage<C: Chunk> {
 
     /// Shard 0 publishes a newer metadata image.
     Image(Arc<MetadataImage>),
-    /// The sender has applied the image with this version.
+    /// The sender has applied the image whose end offset in the metadata log is `version`.
     ImageApplied { version: i64 },
     /// Asks shard 0 to request the creation of this topic, unless it exists.
     EnsureTopic { name: Arc<str> },
@@ -81,9 +82,10 @@ pub enum ShardMessage<C: Chunk> {
     /// The sender's partitions probably have other leaders by now. Disconnecting clients makes them refresh their
     /// metadata.
     DisconnectClients,
-    /// Whether the sender has a replica that awaits repair. Sent when that changes.
+    /// Whether the sender has a corrupt replica that awaits repair. Sent when that changes.
     Damaged(bool),
-    /// Whether a quorum recovery has turned this controller from a voter into an observer. Sent when that changes.
+    /// Whether a forced recovery of the quorum has turned this controller from a voter into an observer. Sent when that
+    /// changes.
     LostVote(bool),
 }
 
@@ -161,12 +163,13 @@ impl<S: Storage> Broker<S> {
             }
             ShardMessage::PreferredDir(preference) => self.log_dirs.set_preferred_dir(preference),
             ShardMessage::Image(image) => {
-                let version = image.version();
+                let end_offset = image.end_offset();
                 self.apply_image(image);
-                self.effects.push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { version } });
+                self.effects
+                    .push_back(Effect::Send { to: from, msg: ShardMessage::ImageApplied { version: end_offset } });
             }
-            ShardMessage::ImageApplied { version } => self.cluster.shard_applied(from, version),
-            ShardMessage::ShutdownAllowed => self.cluster.leave(),
+            ShardMessage::ImageApplied { version: end_offset } => self.cluster.shard_applied(from, end_offset),
+            ShardMessage::ShutdownAllowed => self.cluster.complete_shutdown(),
             ShardMessage::DisconnectClients => {
                 self.connections.disconnect_clients(connection_context!(self), self.request_clock_us)
             }

@@ -1,4 +1,5 @@
-//! Handles operations: responds to a request, writes the state that `decide` returns for it, or holds it for later.
+//! Handles operations: the coordinator responds to a request, writes the state that `decide` returns for it, or holds
+//! the request until it can be evaluated.
 //!
 //! Kafka rejects a request while a record for its transactional id is being written. Here the request is evaluated
 //! against the newest record, durable or not, and the response waits until that record is durable. Each record holds
@@ -38,13 +39,14 @@ impl TxnCoordinator {
                     .handle_request(&id, PendingTxnRequest { reply_to, request, until_ms: now.mono_ms + HOLD_MS });
             }
             TxnOperation::Describe(id) => self.partition_for(&id).and_then(|_| {
-                let txn = self.entries.get(&id).and_then(|entry| match (&entry.replicated, &entry.pending_markers) {
-                    // As in Kafka, a prepared transaction lists only the partitions that still need a marker.
-                    (Some(prepared), Some(pending_markers)) => {
-                        Some(Transaction { partitions: pending_markers.unacknowledged.clone(), ..*prepared })
-                    }
-                    (replicated, _) => replicated.clone(),
-                });
+                let txn =
+                    self.entries.get(&id).and_then(|entry| match (&entry.durable_state, &entry.pending_markers) {
+                        // As in Kafka, a prepared transaction lists only the partitions that still need a marker.
+                        (Some(prepared), Some(pending_markers)) => {
+                            Some(Transaction { partitions: pending_markers.unacknowledged.clone(), ..*prepared })
+                        }
+                        (durable_state, _) => durable_state.clone(),
+                    });
                 txn.map(|txn| TxnOutcome::Transactions(vec![(id, txn)])).ok_or(ErrorCode::TransactionalIdNotFound)
             }),
             TxnOperation::List(filter) => self.list(&filter),
@@ -56,13 +58,13 @@ impl TxnCoordinator {
         self.partitions.values().try_for_each(|load| load.check())?;
         let producer_ids: BTreeSet<i64> = filter.producer_ids.iter().copied().collect_set();
         let wanted = self.ids_where(|id, entry| {
-            let Some(it) = &entry.replicated else { return false };
+            let Some(it) = &entry.durable_state else { return false };
             filter.states.as_ref().is_none_or(|states| states.contains(&it.state))
                 && (producer_ids.is_empty() || producer_ids.contains(&it.producer_id))
                 && filter.duration_ms.is_none_or(|ms| self.now.wall_ms.saturating_sub(it.started_ms) > ms)
                 && filter.pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
         });
-        let listed = wanted.into_iter().filter_map(|id| self.entries[&id].replicated.clone().map(|it| (id, it)));
+        let listed = wanted.into_iter().filter_map(|id| self.entries[&id].durable_state.clone().map(|it| (id, it)));
         Ok(TxnOutcome::Transactions(listed.collect()))
     }
 
@@ -87,7 +89,7 @@ impl TxnCoordinator {
         let txn = entry.and_then(|entry| entry.newest_state());
         if txn.is_some_and(|txn| txn.state.is_prepared()) {
             marks::reached!("coordinator: a request waited for the end of a transaction");
-            return self.delay_request(id, pending);
+            return self.hold_request(id, pending);
         }
 
         // `decide` changes no state, except that it may allocate a producer id.
@@ -99,16 +101,17 @@ impl TxnCoordinator {
         let response = match decide(txn, &pending.request, context) {
             Decision::Respond(response) => {
                 // This response needs no state change, but a deposed (zombie) coordinator could compute it from stale
-                // state. An error is fatal to a producer, and a successful EndTxn is final. So the unchanged state is
-                // written again, and the response waits for that record, which a deposed coordinator cannot commit. Two
-                // responses skip this leadership check: a successful AddPartitionsToTxn, because it is too frequent,
-                // and INVALID_TRANSACTION_TIMEOUT, because it does not depend on the state.
+                // state. An error is fatal to a producer, and a producer treats a successful EndTxn as final. So the
+                // unchanged state is written again, and the response waits for that record, which a deposed coordinator
+                // cannot commit. Two responses skip this leadership check: a successful AddPartitionsToTxn or
+                // verification, because a write for each would cost too much, and INVALID_TRANSACTION_TIMEOUT, because
+                // it does not depend on the state.
                 let skips_leadership_check = matches!(response, Ok(TxnOutcome::Added))
                     || matches!(&response, Ok(TxnOutcome::Verified { missing }) if missing.is_empty())
                     || response == Err(ErrorCode::InvalidTransactionTimeout);
                 if self.settings.may_be_zombie
                     && !skips_leadership_check
-                    // The injected bug: return an error from cached state, without confirming leadership.
+                    // The simulator's injected bug responds from cached state, without confirming leadership.
                     && !marks::injected_bug!("coordinator: skip the leadership check")
                 {
                     self.write_state(id, txn.cloned());
@@ -122,7 +125,7 @@ impl TxnCoordinator {
                 );
                 let added = next.partitions.len().saturating_sub(txn.map_or(0, |txn| txn.partitions.len()));
                 if !self.has_room_for_partitions(added) {
-                    let consequence = "a transaction waits to add partitions";
+                    let consequence = "a transaction cannot add partitions until memory is free";
                     self.memory.warn(self.now.mono_ms, MemoryLimit::Transactions, consequence);
                     let refusal = Err(ErrorCode::CoordinatorNotAvailable);
                     return self.outputs.push_back(TxnOutput::OperationResult(pending.reply_to, refusal));
@@ -133,11 +136,11 @@ impl TxnCoordinator {
             Decision::AbortFirst(next) => {
                 assert_eq!(next.state, State::PrepareAbort, "the request waits for an abort to complete");
                 self.write_state(id, Some(next));
-                return self.delay_request(id, pending);
+                return self.hold_request(id, pending);
             }
             Decision::NeedsProducerId => {
                 self.request_producer_ids();
-                return self.delay_request(id, pending);
+                return self.hold_request(id, pending);
             }
         };
 
@@ -156,7 +159,7 @@ impl TxnCoordinator {
     }
 
     /// Makes a request wait, or fails it if too many wait for this id.
-    fn delay_request(&mut self, id: &TxnId, pending: PendingTxnRequest) {
+    fn hold_request(&mut self, id: &TxnId, pending: PendingTxnRequest) {
         let held = self.held.entry(id.clone()).or_default();
         if held.len() >= HELD_MAX {
             return self
@@ -193,8 +196,8 @@ impl TxnCoordinator {
         }
     }
 
-    /// Takes a block of producer ids if the coordinator has requested one, and returns it otherwise. If `block` is
-    /// `None`, the held requests time out with a retriable error.
+    /// Keeps a block of producer ids if the coordinator has requested one. Otherwise returns the block to the caller.
+    /// If `block` is `None`, the held requests time out with a retriable error.
     pub(crate) fn handle_producer_id_block(&mut self, now: Now, block: Option<Block>) -> Option<Block> {
         if !std::mem::take(&mut self.is_requesting_ids) {
             return block;

@@ -1,11 +1,11 @@
-//! The transaction coordinator as its shard sees it: checks against the metadata, the routing of markers, and the [`Coordinator`]
-//! interface.
+//! Connects the transaction coordinator to its shard: checks against the metadata, the routing of markers, and the
+//! [`Coordinator`] interface.
 //!
-//! After taking a partition of `__transaction_state` over from a running Kafka broker, the coordinator returns
-//! `COORDINATOR_LOAD_IN_PROGRESS` to AddPartitionsToTxn and AddOffsetsToTxn for 1 s. Otherwise that broker, whose
-//! metadata may be stale, could still act as the coordinator and fail the producer's EndTxn with `INVALID_TXN_STATE`.
-//! When the coordinator moves from one Kafka broker to another, EndTxn can still fail with that error, as in any Kafka
-//! cluster, and that transaction does not commit.
+//! During a migration from Kafka, after taking a partition of `__transaction_state` over from a running Kafka broker,
+//! the coordinator returns `COORDINATOR_LOAD_IN_PROGRESS` to AddPartitionsToTxn and AddOffsetsToTxn for 1 s. Otherwise
+//! that broker, whose metadata may be stale, could still act as the coordinator and fail the producer's EndTxn with
+//! `INVALID_TXN_STATE`. When the coordinator moves from one Kafka broker to another, EndTxn can still fail with that
+//! error, as in any Kafka cluster, and that transaction does not commit.
 
 use super::coordinator::{Markers, TxnCoordinator};
 use super::limits::TAKEOVER_GRACE_MS;
@@ -63,7 +63,6 @@ impl Transactions {
 
     /// Passes a request on to the coordinator. Fails at once with `COORDINATOR_LOAD_IN_PROGRESS` if this shard's
     /// metadata image is too old for the request, or if the request adds partitions just after a takeover from Kafka.
-    /// `image.version()` is the offset up to which the image reflects the metadata log.
     pub(crate) fn submit(
         &mut self,
         now: Now,
@@ -80,7 +79,7 @@ impl Transactions {
             TxnOperation::Request(_, TxnRequest::Add { partitions, .. } | TxnRequest::Verify { partitions, .. }) => {
                 partitions.iter().any(is_unknown)
             }
-            TxnOperation::List(filter) => image.version() < filter.metadata_offset,
+            TxnOperation::List(filter) => image.end_offset() < filter.metadata_offset,
             _ => false,
         };
         if must_retry {
@@ -142,7 +141,7 @@ impl Transactions {
         let outstanding = markers.partitions.len();
         assert!(outstanding > 0, "an empty set of markers would never complete");
         let earlier = self.local_markers.insert(request_id, (markers, outstanding));
-        assert!(earlier.is_none(), "each send of markers has its own request id");
+        assert!(earlier.is_none(), "each set of markers in flight has its own request id");
     }
 
     /// Handles a marker's result from a partition of this broker. Returns false if this shard's coordinator did not

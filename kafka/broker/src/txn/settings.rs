@@ -15,14 +15,16 @@ pub(crate) struct TxnSettings {
     pub(crate) expiration_interval_ms: u64,
     /// The highest epoch that a producer gets.
     pub(crate) epoch_max: i16,
-    /// Another node may have become the coordinator without this one's knowledge.
+    /// Another broker may have become the coordinator without this broker's knowledge. That is possible in any cluster
+    /// of more than one node.
     pub(crate) may_be_zombie: bool,
     /// The level of `transaction.version`.
     pub(crate) feature_level: i16,
     /// With replication between regions, this cluster is read-only. The region that takes over aborts the ongoing
     /// transactions, so none may be committed here.
     pub(crate) is_read_only: bool,
-    /// Transactional ids do not expire for now.
+    /// Transactional ids do not expire while time-based expiry is suspended on this node, which happens if its clock is
+    /// not trusted, and during a forced recovery of the quorum.
     pub(crate) is_expiry_suspended: bool,
 }
 

@@ -23,7 +23,7 @@ use crate::voters::{ReplicaKey, Voter};
 /// Why a batch was not appended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// This node has not been announced as the leader of that epoch, or is no longer its leader.
+    /// This node has not been reported to the host as the leader of that epoch, or is no longer its leader.
     #[error("this node does not lead the quorum in epoch {0}")]
     NotLeader(i32),
     /// The bytes are not exactly one non-empty data batch. Only the state machine writes control records.
@@ -107,7 +107,7 @@ impl Quorum {
 
         // Check quorum: a leader resigns if no majority has fetched recently. Otherwise a partitioned leader would go
         // on serving stale metadata, and its remaining followers would go on rejecting pre-votes.
-        let last_fetch_ms = |voter: ReplicaKey| leader.replicas.progress(voter).fetched.map(|then| then.mono_ms);
+        let last_fetch_ms = |voter: ReplicaKey| leader.replicas.progress(voter).fetched.map(|time| time.mono_ms);
         let majority_fetch_ms =
             majority_value(
                 self.voters(),

@@ -27,12 +27,17 @@ impl Quorum {
             })
     }
 
-    /// A replica that has been in a committed voter set does not add itself again (KAFKA-19850).
+    /// Ends auto-join once this replica has been in a committed voter set, so that it does not add itself again after
+    /// an operator removes it (KAFKA-19850).
     pub(super) fn update_wants_to_join(&mut self) {
         if self.wants_to_join {
-            let superseded = self.log.memberships_until(self.readmitted_at).len().saturating_sub(1);
-            let mut committed =
-                self.log.memberships_until(self.high_watermark).iter().skip(superseded).flat_map(|then| &then.voters);
+            let superseded = self.log.memberships_until(self.rejoin_high_watermark).len().saturating_sub(1);
+            let mut committed = self
+                .log
+                .memberships_until(self.high_watermark)
+                .iter()
+                .skip(superseded)
+                .flat_map(|membership| &membership.voters);
             self.wants_to_join = !committed.any(|voters| voters.contains(self.config.local));
         }
     }
@@ -45,10 +50,11 @@ impl Quorum {
         }
         let request = match self.voters().by_id(self.config.local.id) {
             _ if self.is_abstaining => return,
-            _ if !follower.has_updated_leader && self.has_stale_entry() => self.update_request(),
+            _ if !follower.is_voter_update_accepted && self.has_stale_entry() => self.update_request(),
             _ if !self.wants_to_join || self.kraft_version() == 0 => return,
             Some(entry) if entry.key.matches(self.config.local) => return,
-            // The entry has this node's id but the directory id of a lost disk. It must be removed before the addition.
+            // The entry has this node's id but the directory id of a lost disk. That entry must be removed before this
+            // replica can add itself.
             Some(_) if marks::injected_bug!("quorum: leave a lost disk among the voters") => return,
             Some(lost_disk) => self.remove_request(lost_disk.key),
             None => self.add_request(),
@@ -61,7 +67,7 @@ impl Quorum {
     pub(super) fn on_local_voter_updated(&mut self, response: &Response<'_>) {
         self.in_flight.back_off(RequestKind::UpdateLocalVoter, self.clock.after(self.config.timeouts.fetch_ms));
         if let (Role::Follower(follower), Response::UpdateRaftVoter(_)) = (&mut self.role, response) {
-            follower.has_updated_leader = true;
+            follower.is_voter_update_accepted = true;
         }
     }
 

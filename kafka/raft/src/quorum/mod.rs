@@ -29,7 +29,6 @@ mod describe;
 mod election;
 mod epoch;
 mod follow;
-mod guard;
 mod lead;
 mod local_voter;
 mod progress;
@@ -39,6 +38,7 @@ mod serve_fetch;
 mod serve_snapshot;
 mod storage;
 mod suspended;
+mod validate;
 
 use std::collections::VecDeque;
 
@@ -49,10 +49,11 @@ pub use self::lead::AppendError;
 use self::role::Role;
 pub use self::role::State;
 use self::storage::Completion;
+use crate::alarm::AlarmKind;
 use crate::clock::{Clock, Now};
 use crate::config::Config;
 use crate::disk::{DiskOp, DiskQueue};
-use crate::effect::{Alarm, Effect, LeaderAndEpoch, ReplyTo};
+use crate::effect::{Effect, LeaderAndEpoch, ReplyTo};
 use crate::in_flight::{InFlight, RequestKind};
 use crate::limits::{ALARM_INTERVAL_MS, ALARMS_MAX};
 use crate::log::{Log, OffsetAndEpoch};
@@ -78,14 +79,15 @@ pub struct Quorum {
     leader_endpoints: Endpoints,
     log: Log,
     /// The log end that this replica had, and may have acknowledged, before it lost data
-    /// ([`Recovery::with_log_end_before_loss`]). Between events it is beyond the end of `log`.
+    /// ([`Recovery::with_log_end_before_loss`]). It is cleared once `log` has caught up with it.
     log_end_before_loss: Option<OffsetAndEpoch>,
     /// Set after a forced recovery, while the host may still install a newer log
     /// ([`Recovery::with_candidacy_suspended`]).
     is_candidacy_suspended: bool,
     /// The highest log end that other nodes have reported as committed ([`Quorum::learn_committed`]).
     known_committed_end: OffsetAndEpoch,
-    /// Set while another process has this node's identity, so that the two do not both vote ([`Quorum::abstain`]).
+    /// Set while another process has this node's `node.id`, so that the two processes do not both vote
+    /// ([`Quorum::abstain`]).
     is_abstaining: bool,
     /// The highest high watermark of any leader so far. It never decreases, and the log is never truncated below it.
     high_watermark: i64,
@@ -102,17 +104,18 @@ pub struct Quorum {
     held_replies: Vec<Effect>,
     effects: VecDeque<Effect>,
     /// The last [`Effect::Leader`].
-    announced: LeaderAndEpoch,
+    reported_leader: LeaderAndEpoch,
     /// Recently raised alarms, each with the time until which it is suppressed.
-    alarms: Vec<(Alarm, u64)>,
+    alarms: Vec<(AlarmKind, u64)>,
     /// The number of leader discovery attempts. It selects the next peer, round-robin.
     discovery_count: usize,
-    /// Whether auto-join may add this replica to the voters. It is cleared once the replica has seen itself in a
-    /// committed voter set, so that it does not add itself again after an operator removes it.
+    /// Whether auto-join (`controller.quorum.auto.join.enable`, KIP-853) may add this replica to the voters. It is
+    /// cleared once the replica has seen itself in a committed voter set, so that it does not add itself again after an
+    /// operator removes it.
     wants_to_join: bool,
     /// The high watermark at the last call of [`Quorum::rejoin`], or -1. Having been removed from the voters before
     /// this offset does not prevent auto-join.
-    readmitted_at: i64,
+    rejoin_high_watermark: i64,
     shutdown: Shutdown,
 }
 
@@ -144,7 +147,7 @@ impl Quorum {
         let mut clock = Clock::new(now, config.seed);
         let mut quorum = Quorum {
             role: Role::Unattached { deadline_ms: clock.after_random(config.timeouts.election_ms) },
-            readmitted_at: -1,
+            rejoin_high_watermark: -1,
             wants_to_join: config.auto_join && !config.endpoints.is_empty(),
             config,
             clock,
@@ -167,7 +170,7 @@ impl Quorum {
             in_flight: InFlight::default(),
             held_replies: Vec::new(),
             effects: VecDeque::new(),
-            announced: LeaderAndEpoch::default(),
+            reported_leader: LeaderAndEpoch::default(),
             alarms: Vec::new(),
             discovery_count: 0,
             shutdown: Shutdown::NotRequested,
@@ -183,7 +186,7 @@ impl Quorum {
 
     /// The leader and epoch of the last [`Effect::Leader`].
     pub fn leader(&self) -> LeaderAndEpoch {
-        self.announced
+        self.reported_leader
     }
 
     /// The leader's address, to which registrations, heartbeats and forwarded requests are sent.
@@ -228,7 +231,9 @@ impl Quorum {
     /// removes one voter at a time, so only a recovery removes several.
     pub fn is_dropped_by_recovery(&self) -> bool {
         let mut later_count = None;
-        for voters in self.log.memberships_until(self.high_watermark).iter().rev().flat_map(|then| &then.voters) {
+        for voters in
+            self.log.memberships_until(self.high_watermark).iter().rev().flat_map(|membership| &membership.voters)
+        {
             let count = voters.iter().count();
             if voters.contains(self.config.local) {
                 return later_count.is_some_and(|later: usize| later + 1 < count);
@@ -245,11 +250,12 @@ impl Quorum {
 
     /// Like [`Quorum::join`], but also if this replica has been removed from the voters.
     pub fn rejoin(&mut self, now: Now) {
-        self.readmitted_at = self.high_watermark;
+        self.rejoin_high_watermark = self.high_watermark;
         self.join(now);
     }
 
-    /// When to call [`handle_timeout`](Self::handle_timeout), in monotonic milliseconds. It is after the last event.
+    /// When to call [`handle_timeout`](Self::handle_timeout), in monotonic milliseconds. The deadline is always later
+    /// than the time of the last event.
     pub fn deadline_ms(&self) -> Option<u64> {
         self.clock.wake_ms.into_iter().chain(self.in_flight.deadline_ms()).min()
     }
@@ -345,7 +351,8 @@ impl Quorum {
         (self.clock.now, self.clock.wake_ms) = (now, None);
         let result = handle(self);
 
-        // Once the log has caught up with the one that was lost, the replica takes part in elections normally again.
+        // Once the log has caught up with the log that this replica had before it lost data, the replica takes part in
+        // elections normally again.
         self.log_end_before_loss.take_if(|end| *end <= self.log.end());
         self.expire_requests();
         self.update_wants_to_join();
@@ -407,7 +414,7 @@ impl Quorum {
         // may append.
         let leader_id = self.election_state.leader_id.filter(|id| *id != self.config.local.id || self.may_append());
         let leader = LeaderAndEpoch { leader_id, epoch: self.election_state.epoch };
-        if std::mem::replace(&mut self.announced, leader) != leader {
+        if std::mem::replace(&mut self.reported_leader, leader) != leader {
             self.effects.push_back(Effect::Leader(leader));
         }
 
@@ -462,11 +469,11 @@ impl Quorum {
     }
 
     /// Raises an alarm. Retries hit the same fault repeatedly, so duplicates are rate-limited.
-    fn raise_alarm(&mut self, alarm: Alarm) {
+    fn raise_alarm(&mut self, alarm: AlarmKind) {
         self.alarms.retain(|(_, until_ms)| *until_ms > self.clock.now.mono_ms);
         if self.alarms.len() < ALARMS_MAX && self.alarms.iter().all(|(raised, _)| *raised != alarm) {
             self.alarms.push((alarm.clone(), self.clock.after(ALARM_INTERVAL_MS)));
-            self.effects.push_back(Effect::Alarm(alarm));
+            self.effects.push_back(Effect::Alarm(alarm.into()));
         }
     }
 

@@ -4,8 +4,8 @@
 use protocol::ErrorCode;
 
 use super::{Quorum, State};
+use crate::alarm::AlarmKind;
 use crate::clock::Now;
-use crate::effect::Alarm;
 use crate::in_flight::{Failure, RequestId, RequestKind};
 use crate::message::{Response, error_of, metadata_partition};
 use crate::voters::Address;
@@ -27,7 +27,8 @@ impl CurrentLeader {
 }
 
 impl Quorum {
-    /// Handles the response to an [`Effect::Send`](crate::Effect::Send), or its failure. A late one is ignored.
+    /// Handles the response to an [`Effect::Send`](crate::Effect::Send), or its failure. A response to a request that
+    /// has timed out or was discarded is ignored.
     pub fn handle_response(&mut self, now: Now, id: RequestId, response: Result<Response<'_>, Failure>) {
         self.handle_event(now, |quorum| {
             let Some((kind, from)) = quorum.in_flight.finish(id) else { return };
@@ -53,10 +54,12 @@ impl Quorum {
         }
     }
 
-    fn on_response(&mut self, kind: RequestKind, from: Address, response: &Response<'_>) -> Result<(), Alarm> {
+    fn on_response(&mut self, kind: RequestKind, from: Address, response: &Response<'_>) -> Result<(), AlarmKind> {
         match (kind, response) {
             _ if response.error() != ErrorCode::None => return self.on_error(kind, from, response.error()),
-            (RequestKind::Probe, Response::ApiVersions(versions)) => self.on_probed(Some(versions)),
+            (RequestKind::ApiVersions, Response::ApiVersions(versions)) => {
+                self.on_api_versions_response(Some(versions))
+            }
             (RequestKind::UpdateLocalVoter, _) => self.on_local_voter_updated(response),
             _ => return self.on_partition_response(kind, from, response),
         }
@@ -68,8 +71,8 @@ impl Quorum {
         kind: RequestKind,
         from: Address,
         response: &Response<'_>,
-    ) -> Result<(), Alarm> {
-        let Some((error, leader)) = error_and_leader(response) else { return Err(Alarm::Malformed(from)) };
+    ) -> Result<(), AlarmKind> {
+        let Some((error, leader)) = error_and_leader(response) else { return Err(AlarmKind::MalformedResponse(from)) };
 
         // A peer in an older epoch knows nothing about the current leader or election.
         if leader.epoch < self.election_state.epoch {
@@ -103,12 +106,13 @@ impl Quorum {
                 self.in_flight.back_off(kind, self.clock.after(self.config.timeouts.begin_epoch_ms()));
             }
             (RequestKind::EndEpoch(id), Response::EndQuorumEpoch(_)) => self.on_end_epoch_acknowledged(id),
-            // Only a leader serves a fetch, and it names itself to every node but one with its own id (`leader_for`).
-            // A successful fetch that names no other leader thus reveals a duplicate node id.
+            // Only a leader serves a fetch successfully, and a leader names itself in the response unless the requester
+            // has the same node id (`leader_for`). So a successful fetch that names no other node as the leader reveals
+            // a duplicate node id.
             (RequestKind::Fetch, _)
                 if self.election_state.leader_id.is_none() && [-1, self.config.local.id].contains(&leader.id) =>
             {
-                return Err(Alarm::duplicate_node_id(from));
+                return Err(AlarmKind::DuplicateNodeId(from));
             }
             (RequestKind::Fetch, _) if self.state() != State::Follower => self.on_failure(kind),
             (RequestKind::Fetch, Response::Fetch(fetch)) => {
@@ -117,16 +121,17 @@ impl Quorum {
             (RequestKind::Fetch, Response::FetchSnapshot(fetch)) => {
                 self.on_fetch_snapshot_response(from, &fetch.topics[0].partitions[0])?
             }
-            _ => return Err(Alarm::Malformed(from)),
+            _ => return Err(AlarmKind::MalformedResponse(from)),
         }
         Ok(())
     }
 
-    fn on_error(&mut self, kind: RequestKind, from: Address, error: ErrorCode) -> Result<(), Alarm> {
+    fn on_error(&mut self, kind: RequestKind, from: Address, error: ErrorCode) -> Result<(), AlarmKind> {
         use ErrorCode as E;
         let is_own_address = self.config.endpoints.address(&self.config.listener) == Some(&from);
         match (kind, error) {
-            // A voter that predates KIP-996 does not support pre-votes, so skip to the binding round.
+            // A voter that predates KIP-996 does not support pre-votes, so skip the pre-vote round and become a
+            // candidate.
             (RequestKind::Vote(_), E::UnsupportedVersion) if self.state() == State::Prospective => {
                 self.become_candidate()
             }
@@ -137,9 +142,9 @@ impl Quorum {
             }
             // The leader has rejected UpdateRaftVoter, and listens at the very address that this node advertises. The
             // alarm carries DUPLICATE_VOTER in place of the leader's INVALID_REQUEST. No other alarm uses that code, so
-            // the host can recognize a duplicate address by it.
+            // the host can recognize a duplicate address by that code.
             (RequestKind::UpdateLocalVoter, E::InvalidRequest) if is_own_address => {
-                return Err(Alarm::Refused(from, E::DuplicateVoter));
+                return Err(AlarmKind::RequestRejected(from, E::DuplicateVoter));
             }
             (RequestKind::UpdateLocalVoter, E::UnsupportedVersion) => self.on_failure(kind),
             // Retrying does not fix these errors. They need an operator.
@@ -147,7 +152,7 @@ impl Quorum {
                 _,
                 E::InconsistentClusterId | E::ClusterAuthorizationFailed | E::InvalidRequest | E::UnsupportedVersion,
             ) => {
-                return Err(Alarm::Refused(from, error));
+                return Err(AlarmKind::RequestRejected(from, error));
             }
             (RequestKind::Fetch, _) => {
                 self.on_fetch_error(&from, error);
@@ -166,7 +171,7 @@ impl Quorum {
         self.in_flight.back_off(kind, self.clock.after(backoff_ms));
         match kind {
             RequestKind::Fetch => self.on_fetch_failed(),
-            RequestKind::Probe => self.on_probed(None),
+            RequestKind::ApiVersions => self.on_api_versions_response(None),
             _ => {}
         }
     }

@@ -15,8 +15,8 @@ use super::follow::Follower;
 use super::lead::Leader;
 use super::storage::Completion;
 use super::{Quorum, Shutdown};
+use crate::alarm::AlarmKind;
 use crate::disk::DiskOp;
-use crate::effect::Alarm;
 use crate::quorum_state::QuorumState;
 use crate::voters::Endpoints;
 
@@ -68,7 +68,8 @@ impl Quorum {
             // `quorum-state` is missing or older than the log.
             self.enter_epoch(self.log.end().epoch);
         } else if self.election_state.leader_id == Some(local.id) {
-            // A leader never resumes its epoch: followers may hold records of it that this disk has lost (KAFKA-10527).
+            // A leader never resumes its epoch: followers may hold records of that epoch which this disk has lost
+            // (KAFKA-10527).
             self.become_resigned();
         } else if let Some(leader_id) = self.election_state.leader_id {
             self.leader_endpoints = self.endpoints_of(leader_id);
@@ -92,24 +93,24 @@ impl Quorum {
     /// Whether this replica may request pre-votes and votes.
     ///
     /// Unlike in Kafka, a removed voter may do so until it knows that its removal is committed, although its own vote
-    /// does not count. Otherwise two voters deadlock when only the removed one has the removal record: it rejects the
-    /// other for its shorter log, and never becomes a candidate itself.
+    /// does not count. Otherwise two voters deadlock when only the removed voter has the removal record: the removed
+    /// voter rejects the other voter, whose log is shorter, and never becomes a candidate itself.
     pub(super) fn can_become_candidate(&self) -> bool {
         let local = self.config.local;
         let needs_no_listener = self.is_only_voter() && self.config.static_voters.contains(local);
-        let is_leaving = self.log.membership().since_offset > self.high_watermark
+        let has_uncommitted_removal = self.log.membership().since_offset > self.high_watermark
             && self.log.previous_voters().is_some_and(|voters| voters.contains(local));
 
-        (self.voters().contains(local) || is_leaving)
+        (self.voters().contains(local) || has_uncommitted_removal)
             // This replica must have refetched the records that it acknowledged and then lost.
             && self.log_end_before_loss.is_none()
             // This replica must have the records that other nodes know to be committed.
             && self.unfetched_committed_end().is_none()
             // After a forced recovery, the host may first install a newer log.
             && !self.is_candidacy_suspended
-            // No other process may have this node's identity.
+            // No other running process may have this node's `node.id`.
             && !self.abstains()
-            // Followers must be able to reach it.
+            // Followers must be able to reach this replica.
             && (!self.config.endpoints.is_empty() || needs_no_listener)
             && self.shutdown == Shutdown::NotRequested
             // There must be a next epoch.
@@ -129,12 +130,14 @@ impl Quorum {
     }
 
     /// Records an epoch and its leader that a peer has reported, without following that leader yet.
-    pub(super) fn observe_leader(&mut self, epoch: i32, leader_id: Option<i32>) -> Result<(), Alarm> {
+    pub(super) fn observe_leader(&mut self, epoch: i32, leader_id: Option<i32>) -> Result<(), AlarmKind> {
         if epoch > self.election_state.epoch {
             self.enter_epoch(epoch);
         }
         match (leader_id, self.election_state.leader_id) {
-            (Some(got), Some(expected)) if got != expected => return Err(Alarm::TwoLeaders { epoch, got, expected }),
+            (Some(got), Some(expected)) if got != expected => {
+                return Err(AlarmKind::TwoLeaders { epoch, got, expected });
+            }
             // A reported leader with this node's own id is not recorded. If this replica does not remember leading,
             // that leader was this node before its disk was replaced.
             (Some(id), None) if id != self.config.local.id => {
@@ -147,7 +150,7 @@ impl Quorum {
     }
 
     /// Moves to a higher epoch, without a leader or a vote. A running election timeout is not reset, so that a
-    /// candidate that cannot win does not keep a better one from starting an election.
+    /// candidate that cannot win does not keep a candidate with a longer log from starting an election.
     pub(super) fn enter_epoch(&mut self, epoch: i32) {
         let state = QuorumState { epoch, leader_id: None, voted: None };
         match self.role {
@@ -189,8 +192,11 @@ impl Quorum {
         // Raft's election safety: an epoch has at most one leader, a replica votes once in it, and epochs only
         // increase.
         if state.epoch == old.epoch {
-            assert!(old.leader_id.is_none() || old.leader_id == state.leader_id, "a second leader: {old:?}, {state:?}");
-            assert!(old.voted.is_none() || old.voted == state.voted, "a second vote: {old:?}, {state:?}");
+            assert!(
+                old.leader_id.is_none() || old.leader_id == state.leader_id,
+                "two leaders in one epoch: {old:?}, {state:?}"
+            );
+            assert!(old.voted.is_none() || old.voted == state.voted, "two votes in one epoch: {old:?}, {state:?}");
         } else {
             assert!(state.epoch > old.epoch, "the epoch decreases: {old:?}, {state:?}");
             self.leader_endpoints = Endpoints::default();

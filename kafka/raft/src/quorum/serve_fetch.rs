@@ -7,9 +7,9 @@ use protocol::messages::fetch::{
 };
 use protocol::messages::{FetchRequest, FetchResponse};
 
-use super::guard::check_diverging;
 use super::role::Role;
 use super::storage::Completion;
+use super::validate::check_diverging;
 use super::{Origin, Quorum};
 use crate::disk::DiskOp;
 use crate::limits::{BATCH_BYTES_MAX, WAIT_MS_MAX, WAITING_FETCHES_MAX};
@@ -94,7 +94,7 @@ impl Quorum {
     }
 
     fn accept_fetch(&mut self, fetch: Fetch) {
-        let Role::Leader(leader) = &mut self.role else { unreachable!("the caller has checked") };
+        let Role::Leader(leader) = &mut self.role else { unreachable!("only the leader accepts a fetch") };
 
         // Every fetch counts for check quorum, even one from a replica whose log has diverged.
         let progress = leader.replicas.on_fetch(self.clock.now, fetch.replica, self.log.voters());

@@ -1,6 +1,7 @@
-//! Tokens of OAuth: whether one was signed by a key of the provider's, and what it says. There is no way to take one without a signature.
+//! Validates OAuth tokens (JWTs) against the provider's keys and extracts their claims. Unsigned tokens are never
+//! accepted.
 //!
-//! A login never waits for the provider. [`Validator::refresh`] fetches its keys, on a thread that may block.
+//! Authentication never waits for the provider. [`Validator::refresh`] fetches the keys on a thread that may block.
 //!
 //! aws-lc verifies signatures and serde_json parses. The `jsonwebtoken` crate (12.0) would replace little more than [`verify`]: it lacks
 //! ES512, key selection and Kafka's `iat` rules, accepts most duplicate claims and a list as issuer, and reads the system clock.
@@ -13,8 +14,9 @@ use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError, RwLock};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
@@ -22,26 +24,28 @@ const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
 const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
-/// Tokens with keys that nobody knows make no more fetches than one in this time, however many different ones there are.
+/// Minimum interval between fetches that are triggered by unknown key ids, however many there are.
 const MISS_PAUSE: Duration = Duration::from_secs(10);
-/// A file is read so often.
+/// The most unknown key ids that are remembered. A forgotten one is only checked again.
+const MISSES_MAX: usize = 1024;
+/// The interval at which a key file is reloaded.
 const FILE_PAUSE: Duration = Duration::from_secs(1);
 
-/// What a good token says.
+/// The claims of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims {
-    /// Whose it is.
+    /// The subject, used as the principal's name.
     pub subject: String,
-    /// When it ends, in milliseconds since the epoch.
+    /// When the token expires, in milliseconds since the epoch.
     pub expires_ms: i64,
 }
 
-/// Why a token is not taken.
+/// Why a token is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Invalid {
-    /// For the log; the client hears less.
+    /// The reason to log. The client gets less detail.
     Token(&'static str),
-    /// No key has been fetched yet: the fault is not the client's.
+    /// The keys have not been fetched yet, or not since a token first named this key. The client may not be at fault.
     NoKeys,
 }
 
@@ -53,6 +57,8 @@ pub struct Validator {
     keys: RwLock<Vec<Value>>,
     /// A token has named a key that is not among them.
     has_missed: AtomicBool,
+    /// The unknown keys, by [`key_digest`]. A provider signs with a new key before this node's next regular fetch.
+    misses: Mutex<BTreeMap<Vec<u8>, Miss>>,
     schedule: Mutex<Schedule>,
     audiences: Vec<String>,
     accepts_any_audience: bool,
@@ -61,19 +67,29 @@ pub struct Validator {
     subject_claim: String,
 }
 
-/// When keys are fetched.
+/// What is known about a key that is not among the fetched ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Miss {
+    /// The provider may have added it since the last fetch.
+    Unchecked,
+    /// The provider has withdrawn it, or did not have it after a token had named it.
+    Absent,
+}
+
+/// The schedule of key fetches.
 #[derive(Debug)]
 struct Schedule {
     every: Duration,
     /// The shortest and the longest pause after a failure.
     backoff: (Duration, Duration),
-    /// When they last were, and the pause since then.
+    /// The time of the last fetch, and the delay until the next.
     last: Option<(Instant, Duration)>,
     failures: u32,
 }
 
 impl Validator {
-    /// By a listener's settings, without keys yet. The `ssl.*` among the `options` of its JAAS configure TLS to the provider.
+    /// Creates a validator without keys from a listener's settings. The `ssl.*` JAAS `options` configure TLS to the
+    /// provider.
     pub(super) fn read(
         keys: Keys<'_>,
         options: Keys<'_>,
@@ -109,6 +125,7 @@ impl Validator {
             endpoint,
             keys: RwLock::default(),
             has_missed: AtomicBool::new(false),
+            misses: Mutex::default(),
             schedule: Mutex::new(Schedule { every, backoff, last: None, failures: 0 }),
             audiences: keys.list(AUDIENCE).into_iter().map(str::to_owned).collect(),
             accepts_any_audience: keys.get(AUDIENCE).is_none() && keys.is_on(ANY_AUDIENCE),
@@ -118,7 +135,8 @@ impl Validator {
         })
     }
 
-    /// Fetches the keys if that is due; blocks. After a failure, of which only the first in a row is told, the old ones stay.
+    /// Fetches the keys if a refresh is due; blocks. A failure keeps the old keys, and only the first of consecutive
+    /// failures is returned.
     pub fn refresh(&self) -> Result<(), String> {
         let mut schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
         let is_wanted = |at: Instant| at.elapsed() >= MISS_PAUSE && self.has_missed.load(Ordering::Relaxed);
@@ -126,7 +144,12 @@ impl Validator {
             return Ok(());
         }
         self.has_missed.store(false, Ordering::Relaxed);
+        // A response proves nothing about a key that was first named after its request.
+        let named: Vec<Vec<u8>> = self.misses().keys().cloned().collect();
         let fetched = self.endpoint.get().and_then(|bytes| self.take_keys(&bytes));
+        if fetched.is_ok() {
+            self.mark_absent(named);
+        }
         schedule.failures = if fetched.is_ok() { 0 } else { schedule.failures + 1 };
         let (least, most) = schedule.backoff;
         let pause = if fetched.is_ok() {
@@ -138,7 +161,7 @@ impl Validator {
         fetched.or_else(|why| if schedule.failures == 1 { Err(format!("{URL}: {why}")) } else { Ok(()) })
     }
 
-    /// These keys count from now on, if there is one among them.
+    /// Replaces the keys with those of this JSON Web Key Set, unless it has none.
     pub fn take_keys(&self, json: &[u8]) -> Result<(), String> {
         let set: Value = serde_json::from_slice(json).map_err(|error| format!("it is not valid JSON: {error}"))?;
         let all = set["keys"].as_array().into_iter().flatten();
@@ -148,11 +171,14 @@ impl Validator {
         };
         let keys: Vec<Value> = all.filter(verifies).cloned().collect();
         keys.first().ok_or("it has no signing key; expected {\"keys\": […]}")?;
-        *self.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+        let withdrawn = |old: &&Value| keys.iter().all(|key| key["kid"] != old["kid"]);
+        let mut current = self.keys.write().unwrap_or_else(PoisonError::into_inner);
+        self.mark_absent(current.iter().filter(withdrawn).map(key_digest).collect());
+        *current = keys;
         Ok(())
     }
 
-    /// What `token` says, if it holds at `now_ms` since the epoch.
+    /// Returns the claims of `token` if it is valid at `now_ms` since the epoch.
     pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
         let parts = || {
             let (signed, signature) = token.rsplit_once('.')?;
@@ -163,8 +189,10 @@ impl Validator {
         keys.first().ok_or(Invalid::NoKeys)?;
         let mut named = keys.iter().filter(|key| header["kid"].is_null() || key["kid"] == header["kid"]).peekable();
         if named.peek().is_none() {
-            self.has_missed.store(true, Ordering::Relaxed);
-            return Err(Invalid::Token("its signing key is not in the provider's JWKS"));
+            return Err(match self.record_miss(&header) {
+                Miss::Unchecked => Invalid::NoKeys,
+                Miss::Absent => Invalid::Token("its signing key is not in the provider's JWKS"),
+            });
         }
         let check = |holds: bool, why| if holds { Ok(()) } else { Err(Invalid::Token(why)) };
         let algorithm = header["alg"].as_str().unwrap_or_default();
@@ -199,9 +227,33 @@ impl Validator {
         let subject = subject.filter(|name| !name.is_empty());
         Ok(Claims { subject: subject.ok_or(Invalid::Token("it names no subject"))?.to_owned(), expires_ms })
     }
+
+    /// Requests an early fetch for the key that a token's header names.
+    fn record_miss(&self, header: &Value) -> Miss {
+        let (digest, mut misses) = (key_digest(header), self.misses());
+        if misses.len() >= MISSES_MAX && !misses.contains_key(&digest) {
+            misses.clear();
+        }
+        self.has_missed.store(true, Ordering::Relaxed);
+        *misses.entry(digest).or_insert(Miss::Unchecked)
+    }
+
+    /// A key that has been fetched meanwhile may be among them, because the fetched keys are searched first.
+    fn mark_absent(&self, digests: Vec<Vec<u8>>) {
+        self.misses().extend(digests.into_iter().map(|digest| (digest, Miss::Absent)));
+    }
+
+    fn misses(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Miss>> {
+        self.misses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-/// When a token says that it ends, in milliseconds since the epoch. For its owner, who need not check it.
+/// The `kid` of a key or of a token's header, in a fixed size.
+fn key_digest(key: &Value) -> Vec<u8> {
+    crate::derive(b"kid", key["kid"].to_string().as_bytes())
+}
+
+/// Reads a token's expiry, in milliseconds since the epoch, without validation. For the client that owns the token.
 pub(super) fn expires_ms(token: &str) -> Option<i64> {
     time_ms(&part(token, 1)?["exp"])
 }
@@ -279,7 +331,6 @@ mod tests {
     use super::*;
     use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
     use serde_json::json;
-    use std::collections::BTreeMap;
 
     #[test]
     fn unverified_claims_need_an_opt_out() {
@@ -329,7 +380,6 @@ mod tests {
             (token(header, json!({ "exp": null })), "no exp"),
             (token(json!({ "alg": "none" }), json!({})), "signature"),
             (token(json!({ "alg": "HS256", "kid": "one" }), json!({})), "signature"),
-            (token(json!({ "alg": "EdDSA", "kid": "two" }), json!({})), "its signing key"),
             (good[..=good.rfind('.').unwrap()].to_owned(), "signature"),
             (good.replacen('.', ".e30.", 1), "not a JSON Web Token"),
         ] {
@@ -338,6 +388,35 @@ mod tests {
                 "{said}"
             );
         }
+    }
+
+    #[test]
+    fn an_unknown_key_is_wrong_only_after_a_later_fetch() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("jwks");
+        let validator = validator_with(&[(URL, format!("file:{}", path.display()).as_str())]);
+        let fetch = |text: &str| {
+            std::fs::write(&path, text).unwrap();
+            validator.schedule.lock().unwrap().last = None;
+            validator.refresh().is_ok()
+        };
+        let verdict = |kid: &str| {
+            let header = URL_SAFE_NO_PAD.encode(json!({ "alg": "EdDSA", "kid": kid }).to_string());
+            validator.validate(&format!("{header}.e30.AA"), 0).unwrap_err()
+        };
+        let absent = Invalid::Token("its signing key is not in the provider's JWKS");
+
+        assert!(fetch(r#"{"keys": [{"kid": "old"}]}"#));
+        assert_eq!([verdict("new"), verdict("forged")], [Invalid::NoKeys, Invalid::NoKeys]);
+        assert!(!fetch("an outage"));
+        assert_eq!(verdict("forged"), Invalid::NoKeys);
+
+        assert!(fetch(r#"{"keys": [{"kid": "new"}]}"#));
+        assert_eq!(verdict("new"), Invalid::Token("its signature is wrong"));
+        assert_eq!([verdict("forged"), verdict("old")], [absent.clone(), absent]);
+
+        (0..2 * MISSES_MAX).for_each(|number| assert_eq!(verdict(&number.to_string()), Invalid::NoKeys));
+        assert!(validator.misses().len() <= MISSES_MAX);
     }
 
     /// The subject of a token for `subject`, by a provider whose P-256 key is published after a `change`.

@@ -1,8 +1,12 @@
 //! Registries on an in-memory topic that can lose responses, delay appends, compact and lose its tail.
 
+mod access;
 mod api;
+mod counting;
 mod identity;
+mod memory;
 mod port;
+mod rest;
 mod simulation;
 mod topic;
 
@@ -51,6 +55,7 @@ struct World {
     faults: Vec<Fault>,
     in_flight: Vec<(i64, Vec<Record>)>,
     table: Arc<Table>,
+    memory_bytes_max: Option<usize>,
 }
 
 /// The host and the log of every node.
@@ -195,11 +200,23 @@ impl Host for Cluster {
         Ok(Caller { principal: credentials.authorization.unwrap_or(ANONYMOUS).to_owned(), peer })
     }
 
+    /// The keys for the header `early` are not loaded.
+    fn identify(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, http_server::Rejection> {
+        if credentials.authorization == Some("early") {
+            return Err(http_server::Rejection::NotLoaded("no keys".to_owned()));
+        }
+        self.authenticate(credentials, peer).map_err(http_server::Rejection::Invalid)
+    }
+
     /// `admin` may do anything. Any other user may describe and write the topic of the same name.
     fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool {
         let user = caller.principal.as_str();
         user == "admin"
             || matches!(permission, Permission::DescribeTopic(it) | Permission::WriteTopic(it) if it == user)
+    }
+
+    fn cluster_id(&self) -> Option<String> {
+        (!self.world().is_down).then(|| "cluster".to_owned())
     }
 
     fn read_only(&self) -> Option<ReadOnly> {
@@ -215,6 +232,10 @@ impl Host for Cluster {
         let mut world = self.world();
         let unseen = std::mem::take(&mut world.unseen_losses);
         Some(world.losses - unseen)
+    }
+
+    fn memory_bytes_max(&self) -> usize {
+        self.world().memory_bytes_max.unwrap_or(usize::MAX)
     }
 
     fn validates(&self) -> bool {

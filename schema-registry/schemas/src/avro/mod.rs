@@ -7,11 +7,15 @@ mod defaults;
 mod encode;
 mod jackson;
 mod logical;
+mod memory;
 mod model;
+mod names;
 mod parse;
 mod print;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use names::outline;
 
 use crate::{DecodeError, Dependency, EncodeError, Incompatibility, ParseError, Strictness, Style};
 use model::{TypeId, Types};

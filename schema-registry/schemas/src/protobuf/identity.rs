@@ -3,35 +3,63 @@
 use super::print::{self, Explicit, Form, Spelling};
 use super::{Schema, messages, spelling};
 use crate::Storable;
+use crate::memory::HeapSize;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message;
-use prost_reflect::Kind;
+use prost_reflect::{FileDescriptor, Kind};
 use prost_types::{FieldDescriptorProto, FileDescriptorProto};
 use std::collections::HashSet;
 
-impl Schema {
-    pub(crate) fn identity(&self) -> String {
-        print::spelled(&self.0, Form::Normalized, Spelling::Identity)
-    }
+/// What comparisons need, so that they link nothing.
+#[derive(Debug)]
+pub(super) struct Identity {
+    /// `None` if it is the normalized form.
+    text: Option<String>,
+    /// `None` if it is the same as `text`.
+    generated: Option<String>,
+    /// Each as its full name and the number of entries before it.
+    shifted_messages: Vec<String>,
+}
 
-    /// The identity of what Java prints for a class that was compiled from it.
-    pub(crate) fn generated_identity(&self) -> String {
-        print::spelled(&self.0, Form::Normalized, Spelling::Generated)
-    }
+impl Identity {
+    pub(super) fn of(file: &FileDescriptor) -> Identity {
+        let text = print::spelled(file, Form::Normalized, Spelling::Identity);
+        let generated = Some(print::spelled(file, Form::Normalized, Spelling::Generated)).filter(|it| *it != text);
+        let has_weak_imports = !file.file_descriptor_proto().weak_dependency.is_empty();
 
-    pub(crate) fn shifted_messages(&self) -> Vec<(String, usize)> {
-        let mut shifted = Vec::new();
-        for parent in messages(&self.0) {
+        let mut shifted_messages = Vec::new();
+        for parent in messages(file) {
             let mut entries = 0;
             for child in parent.child_messages() {
                 if child.is_map_entry() {
                     entries += 1;
                 } else if entries > 0 {
-                    shifted.push((child.full_name().to_owned(), entries));
+                    shifted_messages.push(format!("{} {entries}", child.full_name()));
                 }
             }
         }
-        shifted
+        Identity { text: has_weak_imports.then_some(text), generated, shifted_messages }
+    }
+}
+
+impl HeapSize for Identity {
+    fn heap_bytes(&self) -> usize {
+        self.text.heap_bytes() + self.generated.heap_bytes() + self.shifted_messages.heap_bytes()
+    }
+}
+
+impl Schema {
+    pub(crate) fn identity(&self) -> String {
+        self.identity.text.clone().unwrap_or_else(|| self.normalized())
+    }
+
+    /// The identity of what Java prints for a class that was compiled from it.
+    pub(crate) fn generated_identity(&self) -> String {
+        self.identity.generated.clone().unwrap_or_else(|| self.identity())
+    }
+
+    pub(crate) fn shifted_messages(&self) -> Vec<String> {
+        self.identity.shifted_messages.clone()
     }
 
     /// Whether its text may have been printed from a descriptor: it has no `map<key, value>`, and fully qualifies the types of fields.
@@ -44,7 +72,7 @@ impl Schema {
             !matches!(kind, Kind::Message(_) | Kind::Enum(_)) || words.contains(print::type_name(&kind).as_str())
         };
         // The type of a map is its entry, so this covers maps.
-        messages(&self.0).iter().all(|it| it.fields().all(|field| is_spelled_out(field.kind())))
+        messages(&self.files.link()).iter().all(|it| it.fields().all(|field| is_spelled_out(field.kind())))
     }
 
     /// Text stays as it is, without its comments. A descriptor is printed as Confluent would.
@@ -62,7 +90,7 @@ impl Schema {
         let storable = match descriptor(submitted) {
             Some(file) => self.printed(&file, Form::Normalized),
             None => Storable::plain(print::spelled(
-                &self.0,
+                &self.files.link(),
                 Form::Normalized,
                 Spelling::Confluent(&self.explicit_in(submitted)),
             )),
@@ -75,7 +103,7 @@ impl Schema {
         let pairs = spelling::words(text).zip(spelling::words(text).skip(1));
         let stated: HashSet<&str> = pairs.filter(|it| it.0 == "json_name").map(|it| it.1).collect();
         let mut explicit = Explicit::default();
-        for message in messages(&self.0) {
+        for message in messages(&self.files.link()) {
             let fields = message.fields().filter(|it| stated.contains(it.json_name()));
             explicit.json_names.extend(fields.map(|it| it.full_name().to_owned()));
         }
@@ -84,8 +112,9 @@ impl Schema {
 
     fn printed(&self, submitted: &FileDescriptorProto, form: Form) -> Storable {
         let explicit = explicit(submitted);
-        let text = print::spelled(&self.0, form, Spelling::Confluent(&explicit));
-        let lossy = print::spelled(&self.0, form, Spelling::ConfluentLossy(&explicit));
+        let file = self.files.link();
+        let text = print::spelled(&file, form, Spelling::Confluent(&explicit));
+        let lossy = print::spelled(&file, form, Spelling::ConfluentLossy(&explicit));
         Storable { lossy_text: (lossy != text && !lossy.is_empty()).then_some(lossy), ..Storable::plain(text) }
     }
 }

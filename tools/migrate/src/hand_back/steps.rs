@@ -17,7 +17,7 @@ pub use crate::compat::in_steps::*;
 
 use super::HandBackError;
 use broker::controller::plan::listed;
-use broker::hand_back::{HandBack, Lies, bootstrap};
+use broker::hand_back::{HandBack, LogPlacement, bootstrap};
 use broker::metadata::MetadataImage;
 use broker::metadata::quorum::QuorumState;
 use broker::metadata::replay::Replay;
@@ -159,7 +159,7 @@ pub async fn read_metadata(io: &Io, job: &Job) -> Result<MetadataLogs, HandBackE
     };
     // A log that was only formatted has no metadata.
     let kafka = kafka.filter(|log| log.next_offset() > 0);
-    Ok(MetadataLogs { image: Some(image).filter(|image| image.version() > 0), kafka, in_place, in_the_way })
+    Ok(MetadataLogs { image: Some(image).filter(|image| image.end_offset() > 0), kafka, in_place, in_the_way })
 }
 
 pub(super) fn misplaced_metadata(job: &Job) -> HandBackError {
@@ -230,7 +230,7 @@ fn check_metadata(job: &Job, known: &MetadataLogs) -> Result<(), HandBackError> 
     // A `server.properties` defines the voters from now on. Without one, those in Kafka's log remain.
     let is_sole_voter = job.voters.is_some()
         || !(kafka.image().members().controllers.keys().any(is_other)
-            || kafka.image().quorum().electorate().iter().any(is_other));
+            || kafka.image().quorum().last_election_voters().iter().any(is_other));
     if !is_sole_voter || voters.iter().any(|voter| *voter != (node, job.metadata.id)) {
         return Err(HandBackError::InTheWay(format!(
             "Kafka's metadata log in {} has other voters than this node, so it does not decide alone which topics \
@@ -249,7 +249,7 @@ fn check_metadata(job: &Job, known: &MetadataLogs) -> Result<(), HandBackError> 
             listed(&foreign_partitions)
         )));
     }
-    if !kafka.is_understood() {
+    if !kafka.supports_all_records() {
         return Err(HandBackError::InTheWay(format!(
             "Kafka's metadata in {} was written by a newer Kafka than this Ringlog knows: parts of it would \
              be lost. A newer Ringlog can hand the directory back",
@@ -453,17 +453,17 @@ async fn write_metadata(
     let id_of = |dir: &Path| job.folders.iter().find(|folder| folder.path == dir).map(|folder| folder.id);
     let placements = logs.iter().filter_map(|log| {
         let directory = id_of(log.found.name.data_dir())?;
-        Some(((Uuid(log.found.uid?), log.found.partition), Lies { directory, leader_epoch: log.leader_epoch }))
+        Some(((Uuid(log.found.uid?), log.found.partition), LogPlacement { directory, leader_epoch: log.leader_epoch }))
     });
-    let placements: BTreeMap<(Uuid, i32), Lies> = placements.collect_map();
+    let placements: BTreeMap<(Uuid, i32), LogPlacement> = placements.collect_map();
     let kafka = known.kafka.clone().unwrap_or_default();
     let directories: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
     let (mut quorum, mut end) = match &known.kafka {
         Some(kafka) => (kafka.image().quorum().clone(), kafka.next_offset()),
-        None => (job.voters.clone().unwrap_or_default(), image.version()),
+        None => (job.voters.clone().unwrap_or_default(), image.end_offset()),
     };
     if known.in_place.is_some() {
-        (quorum.epoch, end) = (image.quorum().epoch, image.version());
+        (quorum.epoch, end) = (image.quorum().epoch, image.end_offset());
     }
 
     // A log that continues Kafka's began with Kafka's levels, so every difference is an operator's change.

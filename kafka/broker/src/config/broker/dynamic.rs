@@ -1,17 +1,20 @@
-//! Which broker keys change at run time, and which values they take then. A key that cannot change is refused with the
-//! reason; so is one that would be stored without anybody acting on it although somebody would count on that.
+//! Validates dynamic broker configs. A key that cannot change at run time is rejected with the reason, and so is one
+//! that an operator would rely on although it would have no effect.
 //!
-//! A name that nobody knows is stored, as in Kafka, where plug-ins have keys of their own: tools may count on it. It is shown like a
-//! secret.
+//! An unknown key is stored, as in Kafka, where plug-ins have their own keys and tools may rely on that. Its value is
+//! treated as sensitive.
 
-use super::{BrokerKey, Scope, Standing, base, find, is_of_protection, judge};
+use super::{BrokerKey, Scope, SettingStatus, base, classify, find, is_of_protection};
 use crate::config::layers::Values;
 use crate::config::value::{InvalidValue, words_of};
 use std::net::IpAddr;
 
-/// For whom values are set.
+#[doc(hidden)]
+pub use crate::compat::in_dynamic::*;
+
+/// The target of a dynamic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whose {
+pub enum BrokerTarget {
     /// One broker.
     One,
     /// All brokers.
@@ -23,14 +26,14 @@ pub(crate) fn per_ip_default(connections_max: usize) -> usize {
     connections_max - connections_max / 10
 }
 
-/// Keys that Kafka changes at run time and that are read once here.
+/// Keys that are dynamic in Kafka, but that Ringlog reads only at startup.
 pub const AT_START: &[&str] = &["config.providers", "listeners", "listener.security.protocol.map"];
 
-/// Names of their own that a broker, or all brokers, may have at a time. Kafka sets no bound.
+/// The most unknown keys in one broker's configs, or in the cluster-wide defaults. Kafka has no limit.
 pub const UNKNOWN_MAX: usize = 1_000;
 
 /// Checks all values that are to be set at run time.
-pub fn validate(values: &Values, whose: Whose) -> Result<(), InvalidValue> {
+pub fn validate(values: &Values, target: BrokerTarget) -> Result<(), InvalidValue> {
     let known = values.keys().filter_map(|name| find(name));
     refuse_all(known.clone().filter(|key| key.scope == Scope::Fixed), "Cannot update these configs dynamically")?;
     let of_listeners = known.clone().filter(|key| key.name.starts_with("ssl."));
@@ -38,7 +41,7 @@ pub fn validate(values: &Values, whose: Whose) -> Result<(), InvalidValue> {
         of_listeners,
         "These security configs can be dynamically updated only per-listener using the listener prefix",
     )?;
-    if whose == Whose::All {
+    if target == BrokerTarget::All {
         let of_stores = values.keys().filter(|name| is_of_stores(name)).filter_map(|name| base(name));
         let of_one = known.chain(of_stores).filter(|key| key.scope == Scope::Broker);
         refuse_all(of_one, "Cannot update these configs at default cluster level, broker id must be specified")?;
@@ -76,18 +79,18 @@ fn validate_one(name: &str, value: &str) -> Result<(), InvalidValue> {
     let is_read_at_start = AT_START.contains(&name)
         || name.starts_with("config.providers")
         || base(name).is_some_and(|key| is_of_protection(key.name));
-    match judge(name, value)? {
-        Standing::Refused(why) => refused(why),
-        Standing::Notice(why) if find(name).is_none() && base(name).is_some() => refused(why),
-        Standing::Unknown | Standing::Historic(_) => Ok(()),
-        Standing::Used if is_of_stores(name) => Ok(()),
-        Standing::Used if is_read_at_start => refused("it is read when the broker starts"),
-        Standing::Used if name == PER_IP_OVERRIDES => per_ip_overrides(value).map(drop),
-        Standing::Used | Standing::Notice(_) => Ok(()),
+    match classify(name, value)? {
+        SettingStatus::Refused(why) => refused(why),
+        SettingStatus::Notice(why) if find(name).is_none() && base(name).is_some() => refused(why),
+        SettingStatus::Unknown | SettingStatus::Historic(_) => Ok(()),
+        SettingStatus::Used if is_of_stores(name) => Ok(()),
+        SettingStatus::Used if is_read_at_start => refused("it is read when the broker starts"),
+        SettingStatus::Used if name == PER_IP_OVERRIDES => per_ip_overrides(value).map(drop),
+        SettingStatus::Used | SettingStatus::Notice(_) => Ok(()),
     }
 }
 
-/// Whether a name says where one listener's certificates are, or opens them.
+/// Whether a key configures a listener's keystore or truststore, or a password for them.
 pub fn is_of_stores(name: &str) -> bool {
     let is_store = |key: &BrokerKey| {
         ["ssl.keystore.", "ssl.truststore.", "ssl.key.password"].iter().any(|it| key.name.starts_with(it))
@@ -98,8 +101,8 @@ pub fn is_of_stores(name: &str) -> bool {
 /// The key of [`per_ip_overrides`].
 pub const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
-/// The pairs of host and number of `max.connections.per.ip.overrides`. A host is an address or a name, which is looked up where
-/// somebody may wait for that.
+/// Parses `max.connections.per.ip.overrides` into hosts and limits. A host is an address or a name. Names are resolved
+/// later, where blocking is acceptable.
 pub fn per_ip_overrides(value: &str) -> Result<Vec<(String, usize)>, InvalidValue> {
     let pair = |text: &str| {
         let (host, count) = text.rsplit_once(':')?;
@@ -116,14 +119,14 @@ pub fn per_ip_overrides(value: &str) -> Result<Vec<(String, usize)>, InvalidValu
 mod tests {
     use super::*;
 
-    fn check(whose: Whose, pairs: &[(&str, &str)], expect: Result<(), &str>) {
-        let got = validate(&crate::testing::values(pairs), whose).map_err(|refusal| refusal.message);
+    fn check(target: BrokerTarget, pairs: &[(&str, &str)], expect: Result<(), &str>) {
+        let got = validate(&crate::testing::values(pairs), target).map_err(|refusal| refusal.message);
         assert_eq!(got, expect.map_err(str::to_owned), "{pairs:?}");
     }
 
     #[test]
     fn what_changes_at_run_time_and_what_does_not() {
-        use Whose::{All, One};
+        use BrokerTarget::{All, One};
         check(One, &[("log.retention.ms", "5")], Ok(()));
         check(All, &[("log.retention.ms", "5"), ("num.io.threads", "5")], Ok(()));
         let fixed = "Cannot update these configs dynamically: [auto.create.topics.enable, num.partitions]";
@@ -158,7 +161,7 @@ mod tests {
     #[test]
     fn names_that_nobody_knows_are_bounded() {
         let many = |count: usize| (0..count).map(|n| (format!("my.{n}"), "x".to_owned())).collect::<Values>();
-        assert_eq!(validate(&many(UNKNOWN_MAX), Whose::One), Ok(()));
-        assert!(validate(&many(UNKNOWN_MAX + 1), Whose::One).is_err());
+        assert_eq!(validate(&many(UNKNOWN_MAX), BrokerTarget::One), Ok(()));
+        assert!(validate(&many(UNKNOWN_MAX + 1), BrokerTarget::One).is_err());
     }
 }

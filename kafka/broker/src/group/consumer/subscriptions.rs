@@ -1,5 +1,5 @@
 //! Resolves subscriptions to existing topics. Regular expressions are matched again periodically, and when topics
-//! change. A hash shows whether a subscribed topic was created, deleted or expanded.
+//! change. The metadata hash (KIP-1101) shows whether a subscribed topic was created, deleted or expanded.
 
 use super::member::{ConsumerMember, MemberMetadata};
 use super::pattern::Pattern;
@@ -22,7 +22,8 @@ use std::sync::Arc;
 pub(crate) struct Resolved {
     /// The names of the matching topics.
     pub(crate) topics: Arc<BTreeSet<Arc<str>>>,
-    /// The metadata log offset of the image that the regular expression was matched against.
+    /// The metadata log offset of the image that the regular expression was matched against. Kafka's record calls it
+    /// `Version`.
     pub(crate) version: i64,
     /// When it was matched, in wall-clock milliseconds.
     pub(crate) matched_wall_ms: i64,
@@ -73,7 +74,7 @@ impl ConsumerGroup {
         std::mem::replace(&mut self.metadata_hash, hash) != hash || matches_changed
     }
 
-    /// Returns whether any pattern matches other topics than before.
+    /// Matches all regular expressions again. Returns whether any of them matches other topics than before.
     fn match_all(&mut self, step: &mut Step<'_>) -> bool {
         let written = step.records.len();
         self.matched_ms = step.cx.now.mono_ms;
@@ -87,7 +88,7 @@ impl ConsumerGroup {
     fn match_one(&mut self, step: &mut Step<'_>, text: &Arc<str>) {
         let Ok(pattern) = Pattern::new(text) else {
             // Heartbeats are validated, but a log that Kafka wrote may have an expression that is not supported here.
-            tracing::warn!(group = %step.group, pattern = &**text, "the pattern cannot be matched; it keeps its topics");
+            tracing::warn!(group = %step.group, pattern = &**text, "unsupported regex; its earlier matches are kept");
             return;
         };
         let Some(topics) = matching_topics(&step.cx.image, &pattern, self.principal.as_deref()) else { return };
@@ -97,7 +98,7 @@ impl ConsumerGroup {
             return step.cx.memory.pool.warn(step.cx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
-        let (version, matched_wall_ms) = (step.cx.image.version(), step.cx.now.wall_ms);
+        let (version, matched_wall_ms) = (step.cx.image.end_offset(), step.cx.now.wall_ms);
         let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {

@@ -1,9 +1,9 @@
 //! Stores the records of one update (`Step`) of a consumer, share or streams group, and defers its response. The
 //! response waits until those records and all earlier ones of the group are durable, so a client never sees state that
-//! a restart could lose.
+//! a restart could lose. The exception is a single record that exceeds the maximum batch size, which is never stored.
 //!
-//! A failed append is not rolled back in memory: the members saw nothing of it, and retry. Instead, the group's next
-//! update writes a snapshot, which here means all records of the group.
+//! A failed append is not rolled back in memory: the members get an error in place of the new state, and retry.
+//! Instead, the group's next update writes a snapshot, which here means all records of the group.
 
 use super::{ModernGroup, Step};
 use crate::group::classic::join::JoinReply;
@@ -51,28 +51,46 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
 /// Tracks how far the log has caught up with a group's state in memory.
 #[derive(Debug, Default)]
 pub(crate) struct PersistenceState {
-    /// An append failed: the next step writes the whole group.
+    /// An append has failed, so the group's next update writes a snapshot: all of the group's records.
     needs_snapshot: bool,
     /// Removed members whose tombstones are not known to be durable.
     removed_members: BTreeSet<MemberId>,
     last_append: Option<AppendToken>,
+    /// The error of the latest failed append, and the group's newest append at the time of that failure. The responses
+    /// of all appends up to that one get the error.
+    failed_through: Option<(ErrorCode, AppendToken)>,
 }
 
 impl PersistenceState {
-    /// A member was removed. Its tombstones are written again if an append fails.
-    pub(crate) fn note_removed(&mut self, id: &MemberId) {
+    /// Records that a member was removed, so that its tombstones are written again if an append fails.
+    pub(crate) fn mark_removed(&mut self, id: &MemberId) {
         self.removed_members.insert(id.clone());
     }
 
-    /// Records the result of an append.
-    pub(crate) fn on_stored(&mut self, group: &GroupId, token: AppendToken, result: Result<(), ErrorCode>) {
+    /// Records the result of an append, and returns the result for the responses that wait for it. An append that was in
+    /// flight behind a failed one counts as failed too, because its responses may reveal the state that the log lacks.
+    pub(crate) fn on_stored(
+        &mut self,
+        group: &GroupId,
+        token: AppendToken,
+        result: Result<(), ErrorCode>,
+    ) -> Result<(), ErrorCode> {
         match result {
             Err(error) => {
-                tracing::warn!(%group, ?error, "a change of a group was not stored");
+                tracing::warn!(%group, ?error, "the append of a group's records failed");
                 self.needs_snapshot = true;
+                // MESSAGE_TOO_LARGE does not fail the appends behind it. The oversized record recurs in every snapshot,
+                // so the responses to all members would otherwise fail until the member with that record has left.
+                if error != ErrorCode::MessageTooLarge {
+                    self.failed_through = self.last_append.map(|last| (error, last));
+                }
             }
             Ok(()) if self.last_append == Some(token) && !self.needs_snapshot => self.removed_members.clear(),
             Ok(()) => {}
+        }
+        match self.failed_through {
+            Some((error, last)) if token.0 <= last.0 => result.and(Err(error)),
+            Some(_) | None => result,
         }
     }
 }
@@ -80,7 +98,7 @@ impl PersistenceState {
 impl dyn ModernGroup {
     /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such
     /// members.
-    fn missed_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
+    fn removed_member_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
         let removed_members = self.persistence().removed_members.clone();
         removed_members
             .iter()
@@ -91,7 +109,8 @@ impl dyn ModernGroup {
 
     /// All tombstones that are needed to delete or convert the group.
     pub(crate) fn all_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
-        let mut records = if self.persistence().needs_snapshot { self.missed_tombstones(group) } else { Vec::new() };
+        let mut records =
+            if self.persistence().needs_snapshot { self.removed_member_tombstones(group) } else { Vec::new() };
         records.extend(self.tombstones(group));
         records
     }
@@ -135,7 +154,7 @@ impl Group {
         // They replace the records of this update, except for its tombstones, which are still needed.
         if std::mem::take(&mut state.persistence().needs_snapshot) {
             records.retain(|record| record.value.is_none());
-            records.extend(state.missed_tombstones(&self.id));
+            records.extend(state.removed_member_tombstones(&self.id));
             records.extend(state.snapshot(&self.id));
         }
         let last = state.persistence().last_append;

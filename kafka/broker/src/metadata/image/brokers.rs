@@ -1,4 +1,4 @@
-//! What the image says of brokers: which there are, which may have replicas in sync, and where they are reached.
+//! Queries about brokers: their registrations, their endpoints, and which of their replicas may be in the ISR.
 
 use super::{MetadataImage, PartitionImage};
 use crate::config::cordon;
@@ -32,7 +32,8 @@ pub(crate) fn was_in_sync(partition: &PartitionImage, broker: i32) -> bool {
 }
 
 impl MetadataImage {
-    /// Whether any other node votes, is registered or is in a linked region, so that it might take over from this one.
+    /// Whether there is another node that could take over from this one: a voter, a registered node, or a node of a
+    /// cluster in another region that is linked for replication. It is false in a single-node cluster.
     pub fn has_peers(&self) -> bool {
         self.has_local_peers() || (self.settings.has_inter_broker_listener() && self.names_other_region())
     }
@@ -41,7 +42,9 @@ impl MetadataImage {
     pub(crate) fn has_local_peers(&self) -> bool {
         let me = self.settings.node_id;
         self.settings.has_inter_broker_listener()
-            && (!self.settings.cluster().is_broker || self.quorum.electorate() != [me] || self.names_peer_of(me))
+            && (!self.settings.cluster().is_broker
+                || self.quorum.last_election_voters() != [me]
+                || self.names_peer_of(me))
     }
 
     /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
@@ -96,7 +99,7 @@ impl MetadataImage {
         self.layers().cluster.get(duplicate::KEY).map(|list| Duplicate::parse_list(list)).unwrap_or_default()
     }
 
-    /// Whether it is a Ringlog.
+    /// Whether this broker runs Ringlog, and not Kafka.
     pub fn is_ringlog(&self, id: i32) -> bool {
         self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPLICATION))
     }
@@ -106,8 +109,9 @@ impl MetadataImage {
         self.broker(id).is_some_and(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_ONE_WAY_ACKS))
     }
 
-    /// Whether a broker sends replica reports. One that is not registered holds nothing up.
-    pub(crate) fn sends_reports(&self, id: i32) -> bool {
+    /// Whether a broker sends replica reports. An unregistered broker counts as sending them, so that it blocks
+    /// nothing.
+    pub(crate) fn sends_replica_reports(&self, id: i32) -> bool {
         self.broker(id).is_none_or(|broker| broker.features.iter().any(|it| it.name == features::RINGLOG_REPORTS))
     }
 
@@ -118,12 +122,12 @@ impl MetadataImage {
 
     /// Whether the cluster may store what Kafka and release 19c43844 misread.
     pub(crate) fn allows_new_formats(&self) -> bool {
-        !self.is_upgrade_pending() && self.brokers().into_iter().all(|id| self.sends_reports(id))
+        !self.is_upgrade_pending() && self.brokers().into_iter().all(|id| self.sends_replica_reports(id))
     }
 
     /// Whether a partition has several replicas, and all of them send reports.
     pub(crate) fn has_reports(&self, partition: &PartitionImage) -> bool {
-        partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_reports(*id))
+        partition.replicas.len() > 1 && partition.replicas.iter().all(|id| self.sends_replica_reports(*id))
     }
 
     /// Whether a leader from outside the ISR is elected by [comparing logs](crate::controller::compare).
@@ -207,7 +211,7 @@ impl MetadataImage {
         self.broker(self.settings.node_of(id))?.rack.as_deref()
     }
 
-    /// Where a registered broker has the listener of that name.
+    /// The endpoint of a registered broker's listener with this name.
     pub fn endpoint(&self, id: i32, listener: &str) -> Option<Endpoint> {
         let at = self.broker(id)?.end_points.iter().find(|at| at.name.eq_ignore_ascii_case(listener))?;
         Some(Endpoint { id, host: at.host.to_string(), port: at.port })
@@ -224,12 +228,12 @@ impl MetadataImage {
         self.inter_broker_address(id).filter(|_| self.is_unfenced(id))
     }
 
-    /// Those of all unfenced brokers.
+    /// The inter-broker addresses of all unfenced brokers.
     pub(crate) fn broker_addresses(&self) -> Vec<raft::Address> {
         self.brokers().into_iter().filter_map(|id| self.broker_address(id)).collect()
     }
 
-    /// The brokers that are alive, as a client that reached us at `local` is told them.
+    /// The endpoints of the live brokers, as advertised to a client that connected to `local`.
     pub fn live_endpoints(&self, local: SocketAddr) -> Vec<Endpoint> {
         self.brokers()
             .into_iter()
@@ -238,7 +242,8 @@ impl MetadataImage {
             .collect()
     }
 
-    /// Where that client reaches a broker. This node's address can depend on `local`, and each of its cores can have one.
+    /// A broker's endpoints, as advertised to a client that connected to `local`. This node's endpoint can depend on
+    /// `local`, and each of its cores can have its own.
     pub(crate) fn client_endpoints(&self, id: i32, local: SocketAddr) -> Vec<Endpoint> {
         if id == self.settings.node_id {
             self.settings.core_endpoints(local)
@@ -252,29 +257,29 @@ impl MetadataImage {
         self.controller.as_ref().map(|known| known.0)
     }
 
-    /// Where it is reached.
+    /// The address of the active controller.
     pub(crate) fn controller_address(&self) -> Option<&Address> {
         self.controller.as_ref().map(|known| &known.1)
     }
 
-    /// The broker that clients are to send administration to. Any that is alive will do, since all forward it.
+    /// The controller id that is reported to clients. Any live broker will do, since all forward admin requests.
     pub(crate) fn controller_for_clients(&self) -> i32 {
         let mut candidates = self.controller_id().into_iter().chain([self.settings.node_id]).chain(self.brokers());
         candidates.find(|id| self.is_unfenced(*id)).unwrap_or(-1)
     }
 
-    /// This image, as one of that cluster.
+    /// Returns this image with the given cluster id.
     pub(crate) fn of_cluster(self, id: &str) -> Self {
         Self { cluster_id: Some(id.into()), ..self }
     }
 
-    /// This image, with these voters.
+    /// Returns this image with the given quorum state.
     pub(crate) fn with_quorum(self, quorum: QuorumState) -> Self {
         Self { quorum: quorum.into(), ..self }
     }
 
-    /// This image, under that controller and on a node of that health.
-    pub(crate) fn under(&self, controller: Option<(i32, Address)>, health: NodeHealth) -> Self {
+    /// Returns this image with the given active controller and node health.
+    pub(crate) fn with_controller_and_health(&self, controller: Option<(i32, Address)>, health: NodeHealth) -> Self {
         Self { controller: controller.map(Arc::new), health: Arc::new(health), ..self.clone() }
     }
 

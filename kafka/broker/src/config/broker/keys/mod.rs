@@ -1,7 +1,7 @@
-//! The table of all broker keys, a file for each family: all of Kafka 4.4.0's public ones and our own. A row says a key's type,
-//! name, default, rule and who may change it at run time; then what becomes of it here, and what it is for, in our own words.
+//! The table of all broker keys, with one file per family: all public keys of Kafka 4.4.0 and Ringlog's own. A row
+//! gives a key's type, name, default, rule and dynamic update mode, then how Ringlog handles it, and its purpose.
 //!
-//! What the table is asked is in the module above.
+//! The parent module has the lookup functions.
 
 mod authorization;
 mod balancing;
@@ -24,7 +24,7 @@ mod tiered;
 mod tls;
 mod transactions;
 
-use super::{BrokerKey, Fate, Scope};
+use super::{BrokerKey, KeySupport, Scope};
 use crate::config::value::{Kind, Rule};
 
 /// All families.
@@ -63,31 +63,31 @@ struct Row {
 impl Row {
     /// It has an effect.
     const fn used(self, about: &'static str) -> BrokerKey {
-        self.becomes(Fate::Used, about)
+        self.with_support(KeySupport::Used, about)
     }
 
     /// It may name these classes, whose work is built in.
     const fn built_in(self, classes: &'static [&'static str], about: &'static str) -> BrokerKey {
-        self.becomes(Fate::BuiltIn(classes), about)
+        self.with_support(KeySupport::BuiltIn(classes), about)
     }
 
-    /// It is taken and has no effect, for this reason.
+    /// It is accepted but has no effect, for this reason.
     const fn unused(self, why: &'static str, about: &'static str) -> BrokerKey {
-        self.becomes(Fate::Notice(why), about)
+        self.with_support(KeySupport::Notice(why), about)
     }
 
-    /// Any value but the default stops the start, for this reason.
+    /// Any value but the default fails startup, for this reason.
     const fn refused(self, why: &'static str, about: &'static str) -> BrokerKey {
-        self.becomes(Fate::Refused(why), about)
+        self.with_support(KeySupport::Refused(why), about)
     }
 
-    const fn becomes(self, fate: Fate, about: &'static str) -> BrokerKey {
+    const fn with_support(self, fate: KeySupport, about: &'static str) -> BrokerKey {
         let Self { name, kind, rule, default, scope } = self;
         BrokerKey { name, kind, rule, default, scope, fate, about }
     }
 }
 
-/// Defines one function a type, called like it, that begins a row.
+/// Defines a function for each type, named after it, that begins a row.
 macro_rules! types {
     ($($function:ident $kind:ident),*) => {$(
         const fn $function(name: &'static str, default: Option<&'static str>, rule: Rule, scope: Scope) -> Row {

@@ -1,7 +1,8 @@
 //! The checks that several requests share, and what a response must never contain.
 //!
-//! A Kafka controller treats some responses as a bug of its own, and terminates its process. Where a peer can provoke
-//! such a response, a harmless one is sent instead. Where only this crate could cause it, there is an assertion.
+//! A Kafka controller treats some responses as a bug of its own, and terminates its own process. Where a peer can
+//! provoke such a response, this crate sends a harmless response instead. Where only a bug in this crate could cause
+//! such a response, an assertion prevents it.
 //!
 //! | Kafka terminates on | Prevention |
 //! |---|---|
@@ -21,13 +22,13 @@ use super::responses::CurrentLeader;
 use super::role::Role;
 use super::serve_fetch::Fetch;
 use super::{Origin, Quorum, State};
-use crate::effect::Alarm;
+use crate::alarm::AlarmKind;
 use crate::log::OffsetAndEpoch;
 use crate::voters::ReplicaKey;
 
 impl Quorum {
     /// Validates the sender of Vote, BeginQuorumEpoch or EndQuorumEpoch, and fences a stale epoch.
-    pub(super) fn check_sender(&self, id: i32, epoch: i32) -> Result<(), ErrorCode> {
+    pub(super) fn check_sender_id_and_epoch(&self, id: i32, epoch: i32) -> Result<(), ErrorCode> {
         if epoch < self.election_state.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
@@ -72,10 +73,10 @@ impl Quorum {
 }
 
 /// Fails if the diverging offset would make the replica truncate records that it knows to be committed.
-pub(super) fn check_diverging(fetch: &Fetch, diverging: OffsetAndEpoch) -> Result<(), Alarm> {
+pub(super) fn check_diverging(fetch: &Fetch, diverging: OffsetAndEpoch) -> Result<(), AlarmKind> {
     match fetch.high_watermark {
         Some(high_watermark) if diverging.offset < high_watermark => {
-            Err(Alarm::CommittedDiverges { replica_id: fetch.replica.id, high_watermark })
+            Err(AlarmKind::CommittedDiverges { replica_id: fetch.replica.id, high_watermark })
         }
         _ => Ok(()),
     }

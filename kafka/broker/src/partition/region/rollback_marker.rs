@@ -1,5 +1,6 @@
-//! [Revocations](protocol::region::revocation): the abort markers with which a region failover undoes the transactions
-//! that were only partly replicated, even if they are committed in this partition.
+//! Rollback markers: the abort markers with which a region failover undoes the transactions that were only partly
+//! replicated, even if they are committed in this partition. [`protocol::region::revocation`] builds one, and
+//! [`protocol::region::revoked_from`] returns the first offset that it rolls back.
 
 use super::Regions;
 use crate::io::Offset;
@@ -15,13 +16,13 @@ use protocol::region::{revocation, revoked_from};
 
 impl<C> Partition<C> {
     /// The first offset that this cluster has written since it last followed another region.
-    pub(in crate::partition) fn first_own_offset(&self, store: &impl Storage) -> Offset {
+    pub(in crate::partition) fn first_offset_as_primary(&self, store: &impl Storage) -> Offset {
         let last_foreign_epoch = self.metadata.region_generation_start().0 - 1;
         let end = (last_foreign_epoch >= 0).then(|| store.end_offset_for_epoch(self.log, last_foreign_epoch));
         end.flatten().map_or(Offset::MIN, |(_, end)| Offset(end))
     }
 
-    /// Adjusts a revocation for an append at the log end offset. The marker encodes the first revoked offset as a
+    /// Adjusts a rollback marker for an append at the log end offset. It encodes the first rolled-back offset as a
     /// distance from its own offset, and the controller has computed that distance from the end of the primary's
     /// records.
     pub(in crate::partition) fn rollback_marker_at_log_end(
@@ -29,11 +30,11 @@ impl<C> Partition<C> {
         store: &impl Storage,
         requested: Marker,
     ) -> Result<Marker, ErrorCode> {
-        let first = revoked_from(requested, self.first_own_offset(store).0).filter(|_| self.region.is_frozen());
+        let first = revoked_from(requested, self.first_offset_as_primary(store).0).filter(|_| self.region.is_frozen());
         first.map(|first| revocation(first, self.offsets.log_end().0)).ok_or(ErrorCode::TransactionCoordinatorFenced)
     }
 
-    /// Whether `batch` revokes records that this replica has treated as committed, and may have compacted as such.
+    /// Whether `batch` rolls back records that this replica has treated as committed, and may have compacted as such.
     pub(in crate::partition) fn is_failover_abort_of_committed(
         &self,
         store: &impl Storage,
@@ -56,8 +57,8 @@ impl<S: Storage> Regions<'_, S> {
             let is_promoted = !partition.region.is_read_only() && partition.metadata.has_followed_region();
             if is_promoted && !is_shadow_name(&partition.name) && partition.leader().is_ok() {
                 let open = partition.producers.transactions.open();
-                let foreign =
-                    open.filter(|(_, open)| Offset(open.first) < partition.first_own_offset(self.replicas.store));
+                let foreign = open
+                    .filter(|(_, open)| Offset(open.first) < partition.first_offset_as_primary(self.replicas.store));
                 aborts.extend(foreign.map(|(producer_id, open)| (*key, producer_id, open)));
             }
         }

@@ -50,7 +50,7 @@ impl Default for FlushPolicy {
             journal_bypass_bytes: 64 << 10,
             hot_bytes_per_s: 16 << 20,
             overlap_bytes: 256 << 10,
-            journal_in_flight_bytes_max: (1 << 20) + (256 << 10),
+            journal_in_flight_bytes_max: 640 << 10,
             write_back_bytes: 256 << 10,
             journal_initial_bytes: JOURNAL_INITIAL_BYTES,
             shared_flush_logs_min: 192,

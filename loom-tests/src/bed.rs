@@ -1,4 +1,4 @@
-//! Sleeping and waking in a model: the kernel's part of it.
+//! Models the kernel's part in putting a thread to sleep and waking it.
 
 use engine::io::Waker;
 use engine::mailbox::Signal;
@@ -8,20 +8,20 @@ use loom::sync::{Condvar, Mutex};
 use shuttle::sync::{Condvar, Mutex};
 use std::sync::PoisonError;
 
-/// Sleeps and wakes as an eventfd does: a wake before the sleep ends the sleep.
+/// Models an eventfd: a notification sent before a wait makes that wait return immediately.
 pub struct Bed {
     woken: Mutex<bool>,
     alarm: Condvar,
 }
 
 impl Bed {
-    /// Nobody sleeps, nobody rang.
+    /// Starts with no pending notification.
     #[expect(clippy::new_without_default, reason = "it is one of a pair of roles, not a plain value")]
     pub fn new() -> Bed {
         Bed { woken: Mutex::new(false), alarm: Condvar::new() }
     }
 
-    /// Ends the current sleep or the next one.
+    /// Ends the current wait, or the next one.
     pub fn notify(&self) {
         *self.woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
         self.alarm.notify_one();
@@ -36,32 +36,32 @@ impl Bed {
         *woken = false;
     }
 
-    /// Forgets a notice that is there.
+    /// Clears any pending notification.
     pub fn silence(&self) {
         *self.woken.lock().unwrap_or_else(PoisonError::into_inner) = false;
     }
 }
 
-/// What a driver gives to the other shards: the engine's own flag in front of a bed.
+/// The waker that a driver gives to other shards: the engine's wake flag in front of a modelled eventfd.
 pub struct Bell {
     signal: Signal,
     bed: Bed,
 }
 
 impl Bell {
-    /// Nobody sleeps, nobody rang.
+    /// Starts with no pending notification.
     #[expect(clippy::new_without_default, reason = "it is one of a pair of roles, not a plain value")]
     pub fn new() -> Bell {
         Bell { signal: Signal::new(), bed: Bed::new() }
     }
 
-    /// As a driver that waits in the kernel: sleeps, empties the eventfd, lowers the flag.
+    /// Models a driver's blocking wait: sleeps, drains the eventfd, then clears the flag.
     pub fn sleep(&self) {
         self.bed.wait();
         self.signal.lower();
     }
 
-    /// As a driver that looks without waiting.
+    /// Models a driver's non-blocking poll.
     pub fn drain(&self) {
         self.bed.silence();
         self.signal.lower();

@@ -1,4 +1,4 @@
-//! Models of what threads share without a lock; README.md says what each covers and what none does.
+//! Models of the state that threads share without locks. README.md lists what is and is not covered.
 //!
 //! * `tests/models.rs`, `memory.rs`, `image.rs`, `lifecycle.rs`, `signal.rs`, `glommio.rs`, built with `RUSTFLAGS="--cfg loom"`: loom runs
 //!   every interleaving that matters at tiny capacity.
@@ -6,7 +6,7 @@
 //! * `tests/stress.rs` and `scripts.rs`, built without either: the same code on real threads, for what a model does not
 //!   see, and every short script of one thread.
 //!
-//! Here is only what they share.
+//! This library holds only their shared helpers.
 
 #[cfg(any(loom, shuttle))]
 mod bed;

@@ -1,5 +1,5 @@
-//! Waking a glommio executor: `engine/src/io/glommio/signal.rs` itself, between a task that waits and whoever wakes it. What
-//! would break: a message is sent, and the executor sleeps. The control looks at the flag before it leaves its waker.
+//! Models `engine/src/io/glommio/signal.rs` with a waiting task and the threads that wake it. The executor must not
+//! stay asleep after a message is sent. The negative control checks the flag before it registers its waker.
 #![cfg(loom)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -7,7 +7,7 @@
 #[allow(dead_code, reason = "the driver uses all of it")]
 mod signal;
 
-/// What the file names of the engine.
+/// The engine items that the included file imports.
 mod io {
     pub(crate) use engine::io::Waker;
 }
@@ -36,7 +36,7 @@ impl Wake for Executor {
     }
 }
 
-/// Messages in the weakest order there is, from as many threads, and what wakes for them.
+/// Spawns threads that each send a message with relaxed ordering, then call `wake`.
 fn writers(mail: &Arc<AtomicUsize>, wake: impl Fn() + Clone + 'static) -> Vec<thread::JoinHandle<()>> {
     let send = |_| {
         let (mail, wake) = (Arc::clone(mail), wake.clone());

@@ -1,6 +1,7 @@
-//! How the metadata image gets to the shards: a counted reference through a mailbox, one for each version, in order. The
-//! publisher edits in place what nobody else holds, and a copy otherwise (`Arc::make_mut` in `kafka/broker/src/metadata/image.rs`).
-//! What would break: a shard sees half of two versions, misses one, or goes back.
+//! Models how the metadata image reaches the shards: one `Arc` per version, sent in order through a mailbox. The
+//! publisher edits the image in place if it is unshared, and copies it otherwise (`Arc::make_mut` in
+//! `kafka/broker/src/metadata/image.rs`). A shard must never see a mix of two versions, skip a version, or go back to
+//! an older one.
 //!
 //! The mailbox is the engine's. The image is a small one of two cells that must agree, behind loom's `Arc` in place of
 //! std's, which the broker uses.
@@ -42,7 +43,7 @@ impl Image {
     }
 }
 
-/// Moves `newest` on by one version, as the controller does.
+/// Advances `newest` by one version, as the controller does.
 fn make_next(newest: &mut Arc<Image>) {
     let next = newest.version() + 1;
     match Arc::get_mut(newest) {
@@ -51,7 +52,7 @@ fn make_next(newest: &mut Arc<Image>) {
     }
 }
 
-/// Takes every version in turn and holds the newest.
+/// Receives every version in order, and keeps the newest.
 fn follow(mut mail: Endpoint<Arc<Image>>, beds: &[std::sync::Arc<Bed>; 2]) {
     let mut held: Option<Arc<Image>> = None;
     let mut seen = 0;
@@ -89,7 +90,7 @@ fn every_version_arrives_whole_and_in_order() {
             assert!(mail.send(READER, Arc::clone(&newest)).is_ok());
             mail.flush(|shard| beds[usize::from(shard.0)].notify());
         }
-        // The reader may have let go of it by now: then this is in place.
+        // If the reader has dropped its reference by now, this edits in place.
         make_next(&mut newest);
         assert_eq!(newest.version(), VERSIONS + 1);
         reader.join().unwrap();

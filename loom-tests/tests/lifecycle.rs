@@ -1,6 +1,6 @@
-//! Starting and stopping together: `node/src/lifecycle.rs` itself, with shards that do what the node's do about it
-//! (`Shard::advance_shutdown`) and sleep behind the engine's own flag. What would break: a shard sleeps through the stop, or
-//! closes its logs while another still has connections.
+//! Models coordinated startup and shutdown in `node/src/lifecycle.rs`. The shards follow `Shard::advance_shutdown` and
+//! sleep on the engine's wake flag. A shard must not miss the stop request, or close its logs while another shard still
+//! has connections.
 #![cfg(loom)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -24,7 +24,7 @@ fn crew() -> (Arc<Lifecycle>, Vec<Arc<Bell>>) {
     (Arc::new(Lifecycle::new(wakers)), bells)
 }
 
-/// Turns and sleeps until all are drained; `connections` are those of all shards, each with one.
+/// Runs a shard's loop until all shards are drained. `connections` counts those of all shards, initially one each.
 fn serve_until_stopped(lifecycle: &Lifecycle, bell: &Bell, connections: &AtomicUsize) {
     let mut drained = false;
     loop {
@@ -97,7 +97,7 @@ fn who_sleeps_hears_that_memory_is_wanted() {
     });
 }
 
-/// A copy that wakes everybody and only then says why.
+/// Negative control: wakes the shards before it publishes the state change.
 #[test]
 #[should_panic(expected = "deadlock")]
 fn control_woken_before_the_stop_is_said() {
@@ -115,7 +115,7 @@ fn control_woken_before_the_stop_is_said() {
     });
 }
 
-/// A copy that counts a shard as drained before its connection is gone.
+/// Negative control: marks a shard as drained before its connection is closed.
 #[test]
 #[should_panic(expected = "closed before")]
 fn control_drained_before_the_connection_is_gone() {

@@ -1,8 +1,8 @@
-//! Buffers, slices and tails between threads: the engine's own types, with each byte of their memory watched (see
-//! `engine/src/mem/track.rs`). What would break: a reader sees bytes change, memory is used again while somebody reads it,
-//! or comes back twice or never.
+//! Models the engine's buffers, slices and tails across threads, with every byte access tracked (see
+//! `engine/src/mem/track.rs`). Bytes must not change under a reader, memory must not be reused while it is being read,
+//! and it must be returned exactly once.
 //!
-//! The controls are the same scenes with one forbidden act, or copies of the protocol with a weaker order.
+//! The negative controls add one forbidden access to the same scenarios, or use weaker memory ordering.
 #![cfg(loom)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -58,7 +58,7 @@ fn control_a_writer_inside_the_frozen_part() {
     });
 }
 
-/// A lease is filled and given up elsewhere; the owner may use the same room only after that.
+/// Another thread fills and releases a lease. The owner may reuse that memory only afterwards.
 #[test]
 fn a_lease_dropped_elsewhere_ends_before_its_room_is_written_again() {
     loom::model(|| {
@@ -123,7 +123,7 @@ fn control_a_lease_that_ends_without_release() {
     });
 }
 
-/// Memory goes to the pool of whoever lets go last, once, and is written there only after everybody has read it.
+/// Memory goes exactly once to the pool of the thread that drops it last, and is rewritten only after all reads.
 #[test]
 fn frozen_memory_comes_back_once_and_after_its_readers() {
     bounded(|| {
@@ -154,7 +154,7 @@ fn control_a_count_without_order() {
         let let_go = |shared: &(AtomicUsize, UnsafeCell<u8>)| {
             shared.1.with(|_| ());
             if shared.0.fetch_sub(1, Ordering::Relaxed) == 1 {
-                // Memory that nobody else holds is used again.
+                // Unshared memory is reused.
                 shared.1.with_mut(|_| ());
             }
         };
@@ -165,7 +165,7 @@ fn control_a_count_without_order() {
     });
 }
 
-/// How memory gets home today: what comes back through a mailbox is dropped by its owner, whose pool it joins.
+/// Memory that is sent back through a mailbox is dropped by its owner, and so returns to the owner's pool.
 #[test]
 fn a_slice_that_is_sent_back_joins_its_owners_pool() {
     bounded(|| {

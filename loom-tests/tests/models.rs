@@ -1,8 +1,8 @@
 //! The interleavings of the mailbox at capacity 1 and 2. Run with
 //! `RUSTFLAGS="--cfg loom" cargo test -p loom-tests --release`.
 //!
-//! The controls at the end are copies of the parking protocol with one piece missing: if loom does not find them wanting,
-//! a green model above proves nothing.
+//! The negative controls at the end are copies of the parking protocol with one step missing. Unless loom rejects them,
+//! the passing models prove nothing.
 #![cfg(loom)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -47,14 +47,14 @@ fn two_slots_wrap_in_order() {
     push_through(2, 3);
 }
 
-/// What one end did, and what came of it.
+/// An operation at one end of the ring, with its result.
 #[derive(Clone, Copy, Debug)]
 enum Act {
     Push { value: usize, taken: bool },
     Pop(Option<usize>),
 }
 
-/// True if some order of what both ends did is one that a bounded queue would have had.
+/// Whether some interleaving of both ends' operations is valid for a bounded queue.
 fn is_explained(pushes: &[Act], pops: &[Act], queue: &VecDeque<usize>, slots: usize) -> bool {
     let allowed = |act: Act| {
         let mut queue = queue.clone();
@@ -76,14 +76,14 @@ fn is_explained(pushes: &[Act], pops: &[Act], queue: &VecDeque<usize>, slots: us
         || first(pops).is_some_and(|queue| is_explained(pushes, &pops[1..], &queue, slots))
 }
 
-/// What an end did that the other one can notice.
+/// The operations of one end that the other end can observe.
 fn noticed(acts: &[Act]) -> Vec<Act> {
     let is_noticed = |act: &&Act| matches!(act, Act::Push { taken: true, .. } | Act::Pop(Some(_)));
     acts.iter().filter(is_noticed).copied().collect()
 }
 
-/// Runs `pushes` and `pops` at the same time, none of them repeated, each end calling `between` after each, and hands
-/// what came of it to `judge`.
+/// Runs `pushes` and `pops` concurrently, without retries. Each end calls `between` after every operation, and `judge`
+/// checks the results.
 fn race(slots: usize, pushes: usize, pops: usize, between: fn(), judge: fn(&[Act], &[Act], usize) -> bool) {
     loom::model(move || {
         let (mut sender, mut receiver) = ring(slots);
@@ -104,17 +104,17 @@ fn race(slots: usize, pushes: usize, pops: usize, between: fn(), judge: fn(&[Act
     });
 }
 
-/// One queue explains both ends.
+/// Whether a single queue history explains the results at both ends.
 fn at_once(pushed: &[Act], popped: &[Act], slots: usize) -> bool {
     is_explained(pushed, popped, &VecDeque::new(), slots)
 }
 
-/// Each end sees a queue on which the other may be late.
+/// Whether each end's results are valid if it may see the other end's operations late.
 fn lately(pushed: &[Act], popped: &[Act], slots: usize) -> bool {
     at_once(pushed, &noticed(popped), slots) && at_once(&noticed(pushed), popped, slots)
 }
 
-/// Pushes and pops of a race.
+/// The number of pushes and pops in each race.
 const SCRIPTS: [(usize, usize); 7] = [(1, 1), (1, 3), (2, 2), (3, 1), (3, 2), (3, 3), (4, 3)];
 
 #[test]
@@ -134,7 +134,7 @@ fn every_race_is_explained_by_a_queue_that_may_be_late() {
     });
 }
 
-/// Full and empty may both be old news at the same time: why `stall` and `announce` fence before they look again.
+/// "Full" and "empty" can both be stale at once, which is why `stall` and `announce` fence before they check again.
 #[test]
 #[should_panic(expected = "no queue of 2 does this")]
 fn control_without_fences_one_queue_does_not_explain_it() {
@@ -325,7 +325,8 @@ fn receive(me: &mut Endpoint<u32>, bed: &Bed, count: usize) -> Vec<u32> {
     }
 }
 
-/// Each sender has a turn per value, and they share one word of ready bits. `flushes` says whether they end their turns properly.
+/// Each sender sends one value per turn, and all share one word of ready bits. `flushes` is whether they flush at the
+/// end of each turn.
 fn send_to_sleeper(values: &'static [&'static [u32]], flushes: bool) {
     bounded(move || {
         let mut ends = mesh_with_slots(values.len() + 1, 2).into_iter();
@@ -370,7 +371,7 @@ fn control_a_ready_bit_alone_wakes_nobody() {
     send_to_sleeper(&[&[1]], false);
 }
 
-/// What a broken copy leaves out.
+/// The step that a negative control omits.
 #[derive(Clone, Copy, PartialEq)]
 enum Missing {
     ReaderFence,

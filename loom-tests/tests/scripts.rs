@@ -1,5 +1,5 @@
-//! Every script of up to twelve pushes and pops on one thread, held against `VecDeque`, at every small capacity: full,
-//! empty and each way to wrap. Races of short scripts are in `models.rs`.
+//! Compares every single-threaded sequence of up to twelve pushes and pops with `VecDeque`, at each small capacity.
+//! This covers full, empty and every wraparound. `models.rs` runs short sequences concurrently.
 #![cfg(not(any(loom, shuttle)))]
 
 use engine::mailbox::ring;

@@ -1,7 +1,7 @@
-//! Whole shards under random schedules: the engine's executor, classes of work and mailboxes, over a driver that has a
-//! helper thread and a bell as the real ones have, started and stopped together by the node's own stages. What would
-//! break: a message is lost, doubled or overtaken, a task is forgotten, or everybody sleeps while there is work, which
-//! shuttle reports as a deadlock.
+//! Runs whole shards under random schedules: the engine's executor, work classes and mailboxes, on a driver with a
+//! helper thread and a wake signal, started and stopped by the node's lifecycle stages. No message may be lost,
+//! duplicated or reordered, no task may be lost, and the shards must not all sleep while there is work, which shuttle
+//! reports as a deadlock.
 //!
 //! `SHUTTLE_RUNS` says how many schedules each test tries.
 #![cfg(shuttle)]
@@ -28,10 +28,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Questions that a shard asks each other one, unless it is stopped before.
+/// The number of requests that a shard sends to each other shard, unless it is stopped first.
 const QUESTIONS: u64 = 4;
 
-/// Between two shards, numbered by their sender.
+/// A message between two shards, numbered by its sender.
 struct Message {
     number: u64,
     what: What,
@@ -43,28 +43,28 @@ enum What {
     Answer(u64),
 }
 
-/// What a broken copy of the loop leaves out.
+/// The step that a negative control omits from the loop.
 #[derive(Clone, Copy, PartialEq)]
 enum Missing {
     Nothing,
-    /// Sleeps without looking into the mailbox once more.
+    /// Sleeps without checking the mailbox again.
     SecondLook,
-    /// Tells nobody that there is mail.
+    /// Does not wake the receiver of a message.
     Wake,
-    /// Looks for what the helper did before it silences the bell.
+    /// Checks the helper's completions before it clears the wake signal.
     DriversOrder,
-    /// Looks at the stages before the turn silences the bell, and not after.
+    /// Checks the lifecycle stage before the turn clears the wake signal, but not after.
     LookAfterTheBell,
 }
 
-/// One shard and what it knows of the others, by their number.
+/// One shard and its state for each other shard, by shard index.
 struct Shard {
     me: usize,
     io: Io,
     mail: Endpoint<Message>,
     lifecycle: Arc<Lifecycle>,
     work: Semaphore,
-    /// Answers of tasks.
+    /// The responses that tasks have produced.
     answers: Rc<RefCell<VecDeque<(usize, u64)>>>,
     sent: Vec<u64>,
     received: Vec<u64>,
@@ -118,7 +118,7 @@ impl Shard {
         }
     }
 
-    /// Disk work of a request: its turn, two ops, and a turn given up in between.
+    /// Simulates a request's disk work: two operations, with a yield between them.
     fn work_on(&self, from: usize, n: u64) {
         let (io, work, answers) = (self.io.clone(), self.work.clone(), Rc::clone(&self.answers));
         self.io.spawn(async move {
@@ -143,7 +143,7 @@ impl Shard {
         }
     }
 
-    /// True when there is nothing left to ask or to hear.
+    /// Whether this shard has no more requests to send or responses to receive.
     fn has_finished(&self) -> bool {
         let stopped = self.lifecycle.is_stop_requested();
         let all_asked = (0..self.asked.len()).all(|to| to == self.me || self.asked[to] == QUESTIONS);
@@ -170,8 +170,8 @@ impl Shard {
         }
     }
 
-    /// True when every shard has heard everything and nothing of ours is under way; as in the node, others may need
-    /// answers until then.
+    /// Whether every shard has received all its responses and this shard has nothing in flight. As in the node, other
+    /// shards may need responses until then.
     fn has_ended(&self) -> bool {
         self.lifecycle.is_drained() && self.io.tasks_running() == 0 && self.mail.pending_total() == 0
     }
@@ -190,7 +190,7 @@ impl Shard {
         }
     }
 
-    /// Turns and sleeps until the end; how many questions it asked.
+    /// Runs the shard's loop until shutdown, and returns the number of requests sent.
     fn run(mut self) -> u64 {
         loop {
             let seen_early = self.has_ended();
@@ -204,7 +204,7 @@ impl Shard {
     }
 }
 
-/// One schedule: `shards` shards talk through rings of one slot, and are stopped at some moment.
+/// Runs one schedule: `shards` shards exchange messages through one-slot rings, and stop at an arbitrary point.
 fn talk(shards: usize, missing: Missing) {
     let bells: Vec<_> = (0..shards).map(|_| Arc::new(Bell::new())).collect();
     let wakers: Vec<_> = bells.iter().map(|bell| Arc::clone(bell) as Arc<dyn Waker>).collect();
@@ -243,7 +243,7 @@ fn three_shards_hear_everything_once_and_in_order() {
     shuttle::check_random(|| talk(3, Missing::Nothing), runs(2_000));
 }
 
-/// Few preemptions, at the worst places: finds what needs one thread to be slow for long.
+/// Uses few, targeted preemptions, to find bugs that need one thread to stall for a long time.
 #[test]
 fn three_shards_of_which_some_are_slow() {
     shuttle::check_pct(|| talk(3, Missing::Nothing), runs(2_000), 3);

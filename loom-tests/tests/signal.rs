@@ -1,5 +1,5 @@
-//! The flag in front of every driver's eventfd: many wakes ring once, and none is lost. Without the models' order
-//! (silence the bell, then lower the flag, then look) a wake falls between; the control has the first two swapped.
+//! Models the flag in front of every driver's eventfd: wake-ups are coalesced, and none is lost. The driver must drain
+//! the eventfd, clear the flag, then check for work. The negative control swaps the first two steps.
 #![cfg(loom)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
@@ -12,7 +12,7 @@ use loom_tests::{Bed, Bell, bounded};
 
 const WRITERS: usize = 2;
 
-/// Sends one message each, in the weakest order there is: the bell alone must make it visible.
+/// Spawns threads that each send one message with relaxed ordering, so that only the wake-up makes it visible.
 fn writers(mail: &Arc<AtomicUsize>, bell: &Arc<Bell>) -> Vec<thread::JoinHandle<()>> {
     let send = |_| {
         let (mail, bell) = (Arc::clone(mail), Arc::clone(bell));

@@ -10,13 +10,13 @@ use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 const SHARDS: usize = 4;
-/// Miri has time for fewer.
+/// Miri is slow, so it sends fewer.
 const MESSAGES: u64 = if cfg!(miri) { 40 } else { 20_000 };
 
 /// A longer sleep than this is a lost wake-up: somebody always has something to send.
 const SLEEP_MAX: Duration = Duration::from_secs(20);
 
-/// Sleeping and waking as an eventfd does: a wake before the sleep ends the sleep.
+/// Models an eventfd: a notification sent before a wait makes that wait return immediately.
 #[derive(Default)]
 struct Bed {
     woken: Mutex<bool>,
@@ -48,7 +48,7 @@ fn shard(mut endpoint: Endpoint<u64>, beds: &[Arc<Bed>]) -> (Endpoint<u64>, usiz
             assert_eq!(value, expected[usize::from(from.0)], "order from shard {}", from.0);
             expected[usize::from(from.0)] += 1;
         }
-        // Back-pressure as the node applies it: no new work while old work has found no room.
+        // Back-pressure as in the node: send nothing new while earlier messages are waiting for space.
         for _ in 0..16 {
             if sent < MESSAGES && endpoint.pending_total() == 0 {
                 (0..SHARDS).filter(|to| *to != me).for_each(|to| endpoint.send(ShardId(to as u16), sent).unwrap());
@@ -77,7 +77,7 @@ fn stress(slots: usize) -> usize {
             std::thread::spawn(move || shard(endpoint, &beds))
         })
         .collect();
-    // Endpoints stay until all are done: one that is gone refuses messages.
+    // Keep the endpoints until all threads finish, because a dropped endpoint rejects messages.
     let ended: Vec<_> = threads.into_iter().map(|thread| thread.join().unwrap()).collect();
     ended.into_iter().map(|(_, sleeps)| sleeps).sum()
 }

@@ -1,5 +1,5 @@
-//! A driver in shuttle's world: every op goes to a helper thread, as disk ops of the posix driver do, and a bell ends its
-//! sleep. Time does not pass: a timer completes when the helper gets to it.
+//! A driver for shuttle. Every operation goes to a helper thread, like the posix driver's disk operations, and a wake
+//! signal ends its sleep. There is no clock: a timer completes when the helper processes it.
 
 use engine::io::{Caps, Driver, ListenerId, Op, OpCompletion, Token, Waker};
 use engine::time::{Mono, Wall};
@@ -9,16 +9,16 @@ use shuttle::thread::{self, JoinHandle};
 use std::io;
 use std::sync::Arc;
 
-/// What a reap looks at first.
+/// The order of the steps in reaping completions.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ReapOrder {
-    /// As the real drivers: what comes after the bell was silenced rings again.
+    /// As in the real drivers: a reply that arrives after the signal is cleared raises it again.
     BellFirst,
-    /// Wrong: a reply in between is silenced unseen.
+    /// Incorrect: the signal of a reply that arrives between the two steps is lost.
     RepliesFirst,
 }
 
-/// See the top of this file.
+/// A driver that runs operations on a helper thread.
 pub(super) struct HelperDriver {
     bell: Arc<Bell>,
     peers: Vec<Arc<dyn Waker>>,

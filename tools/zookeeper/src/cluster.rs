@@ -1,4 +1,5 @@
-//! The cluster as far as ZooKeeper knew it: plain values. Every client may read all of it, so no secret belongs here.
+//! The cluster metadata that Kafka kept in ZooKeeper, as plain values. Any client can read it, so it must not contain
+//! secrets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,45 +7,45 @@ use std::sync::Arc;
 /// Settings by key.
 pub type Configs = BTreeMap<String, String>;
 
-/// The cluster as of one point of the metadata log.
+/// The cluster at one offset of the metadata log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
-    /// That point. Clients see it as the zxid, which therefore means the same on every node.
+    /// The metadata log offset. Clients see it as the zxid, which is therefore consistent across nodes.
     pub version: i64,
     /// The cluster's id.
     pub id: Option<String>,
-    /// What this node is in it.
+    /// This node's role.
     pub mode: Mode,
     /// The id of the controller.
     pub controller: Option<i32>,
-    /// Grows with every election of a controller.
+    /// Increases with every controller election.
     pub controller_epoch: i32,
     /// The brokers that are alive, by id.
     pub brokers: BTreeMap<i32, Broker>,
-    /// What was set at run time, by the broker's id; `None` stands for all brokers.
+    /// Dynamic broker configs by broker id. `None` is the cluster-wide default.
     pub broker_configs: BTreeMap<Option<i32>, Configs>,
-    /// By name. Shared, so that a version with the same topics costs nothing.
+    /// Topics by name. Shared, so that a version with unchanged topics needs no copy.
     pub topics: Arc<BTreeMap<String, Topic>>,
 }
 
-/// What a node is, in ZooKeeper's words.
+/// A node's role, in ZooKeeper's terms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// It is alone.
+    /// The only node of its cluster.
     #[default]
     Standalone,
-    /// It is the controller of a cluster.
+    /// The controller of a cluster.
     Leader,
-    /// It is any other node of a cluster.
+    /// Any other node of a cluster.
     Follower,
 }
 
 /// A broker that is alive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Broker {
-    /// Differs with every registration.
+    /// The broker epoch, which changes with every registration.
     pub epoch: i64,
-    /// Where clients reach it.
+    /// The advertised listeners.
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
@@ -57,7 +58,7 @@ pub struct Endpoint {
     pub listener: String,
     /// `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
     pub security_protocol: &'static str,
-    /// A name or an address, without brackets.
+    /// A hostname or an IP address, without brackets.
     pub host: String,
     /// The port.
     pub port: u16,
@@ -68,25 +69,25 @@ pub struct Endpoint {
 pub struct Topic {
     /// Its id, as Kafka prints it.
     pub id: String,
-    /// By index.
+    /// The partitions, in index order.
     pub partitions: Vec<Partition>,
-    /// What was set on the topic itself.
+    /// The topic's config overrides.
     pub configs: Configs,
 }
 
 /// One partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
-    /// The preferred leader first.
+    /// The assigned replicas, with the preferred leader first.
     pub replicas: Vec<i32>,
     /// The replicas that a reassignment adds.
     pub adding_replicas: Vec<i32>,
     /// The replicas that a reassignment removes.
     pub removing_replicas: Vec<i32>,
-    /// The replicas in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
-    /// -1 while it has none.
+    /// The leader's id, or -1 if there is none.
     pub leader: i32,
-    /// Grows with every change of the leader.
+    /// Increases with every leader change.
     pub leader_epoch: i32,
 }

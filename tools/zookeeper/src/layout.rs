@@ -1,5 +1,5 @@
-//! Which znodes a cluster has, and their JSON as Kafka 3.9 writes it. Scripts take these texts apart with `cut` and `sed`, so
-//! the fields stand in Kafka's order.
+//! The znodes of a cluster, with their JSON as Kafka 3.9 writes it. Scripts parse the JSON with `cut` and `sed`, so the
+//! fields keep Kafka's order.
 
 use crate::cluster::{Broker, Cluster, Configs, Endpoint, Partition, Topic};
 use crate::tree::{Event, Stamp, Tree};
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// The znodes without data that a Kafka makes at its start.
+/// The empty znodes that a Kafka broker creates at startup.
 const FOLDERS: [&str; 14] = [
     "/admin/delete_topics",
     "/brokers/ids",
@@ -33,7 +33,7 @@ const OWN: [&str; 4] = ["/", "/zookeeper", "/zookeeper/config", "/zookeeper/quot
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Chroot(String);
 
-/// A text is no [`Chroot`].
+/// The string is not a valid [`Chroot`].
 #[derive(Debug, thiserror::Error)]
 #[error("the path must look like /kafka: at most 255 letters, digits and . _ - /, with a name after each /")]
 pub struct ChrootError;
@@ -57,7 +57,7 @@ impl fmt::Display for Chroot {
     }
 }
 
-/// Brings a tree that shows `old` to `new`, and returns the events. Only what differs is written.
+/// Updates the tree from `old` to `new`, and returns the watch events. Only the differences are written.
 pub(crate) fn update(
     tree: &mut Tree,
     root: &Chroot,
@@ -113,7 +113,7 @@ pub(crate) fn rebuild(tree: &mut Tree, root: &Chroot, cluster: &Cluster, unix_ms
 fn update_topics(tree: &mut Tree, root: &Chroot, old: &Cluster, new: &Cluster) {
     for (name, topic) in differences(&old.topics, &new.topics) {
         let (path, configs_path) = (format!("{root}/brokers/topics/{name}"), format!("{root}/config/topics/{name}"));
-        // Under one id a topic never loses partitions.
+        // A topic never loses partitions while its topic id stays the same.
         let before = old.topics.get(name).filter(|before| topic.is_some_and(|topic| topic.id == before.id));
         if before.is_none() {
             tree.remove(&path);
@@ -142,7 +142,7 @@ fn differences<'a, K: Ord, V: Eq>(
     gone.chain(new.iter().filter(|(key, value)| old.get(key) != Some(value)).map(|(key, value)| (key, Some(value))))
 }
 
-/// The session that a node would have had; never 0.
+/// The synthetic session id of a node. Never 0.
 pub(crate) fn session_of(node: i32) -> i64 {
     (1 << 56) + i64::from(node)
 }
@@ -156,7 +156,7 @@ fn broker_json(broker: &Broker, unix_ms: i64) -> String {
     let mut protocols = json!({});
     broker.endpoints.iter().for_each(|at| protocols[&at.listener] = json!(at.security_protocol));
     let rack = broker.rack.as_ref().map_or(String::new(), |rack| format!(r#""rack":{},"#, json!(rack)));
-    // Clients that know only these two fields know only plaintext.
+    // Clients that read only the `host` and `port` fields support only plaintext.
     let plain = broker.endpoints.iter().find(|at| at.security_protocol == "PLAINTEXT");
     let (host, port) = (json!(plain.map(|at| &at.host)), plain.map_or(-1, |at| i32::from(at.port)));
     format!(r#"{{"features":{{}},"listener_security_protocol_map":{protocols},"endpoints":{endpoints},{rack}"#)

@@ -1,31 +1,31 @@
-//! Every bound on what a client can cost.
+//! Limits on the resources that clients can use.
 
-/// Connections of all clients.
+/// The limit on connections from all clients together.
 pub const CONNECTIONS_MAX: usize = 256;
 /// Connections from one address: ZooKeeper's `maxClientCnxns`.
 pub const CONNECTIONS_PER_ADDRESS_MAX: usize = 60;
 
-/// The frame that asks for a session. Clients send 44 or 45 bytes.
+/// The size limit of the connect request. Clients send 44 or 45 bytes.
 pub const GREETING_BYTES_MAX: usize = 256;
-/// Any later frame: ZooKeeper's `jute.maxbuffer`.
+/// The size limit of any later frame: ZooKeeper's `jute.maxbuffer`.
 pub const FRAME_BYTES_MAX: usize = (1 << 20) - 1;
-/// With this much unsent, the requests of a connection wait.
+/// A connection's requests are paused while this many response bytes are unsent.
 pub const UNSENT_BYTES_PAUSE: usize = 64 << 10;
-/// Buffers and watches of all connections. Beyond it the connection that holds most is closed.
+/// The memory limit for the buffers and watches of all connections. Above it, the largest user is disconnected.
 pub const HELD_BYTES_MAX: usize = 32 << 20;
-/// What a watched path is charged beside its text.
+/// The memory charged for a watch, in addition to its path.
 pub const WATCH_BYTES: usize = 96;
 
-/// How long a connection may live without a session: before it has one, and while its last answer leaves.
+/// How long a connection may stay open without a session: before the handshake, or while its last response is sent.
 pub const GRACE_MS: u64 = 10_000;
-/// The shortest timeout of a session: 2 ticks of ZooKeeper's sample file.
+/// The minimum session timeout: 2 ticks of ZooKeeper's sample configuration.
 pub const SESSION_MS_MIN: i32 = 4_000;
-/// The longest: 20 ticks.
+/// The maximum session timeout: 20 ticks.
 pub const SESSION_MS_MAX: i32 = 40_000;
 
-/// Notices that wait to be polled; further ones are dropped.
+/// The limit on queued notices. Further ones are dropped.
 pub const NOTICES_MAX: usize = 64;
-/// Characters of a client's path in a notice.
+/// A client's path is truncated to this many characters in a notice.
 pub const NOTICE_PATH_CHARS_MAX: usize = 200;
 
 // One address leaves room for the others.

@@ -1,19 +1,19 @@
-//! What the operator is told about clients. ZooKeeper's protocol has error codes and no messages, so the words go to the log.
+//! Log messages about rejected clients. ZooKeeper's protocol carries only error codes, so the reason is logged.
 
 use crate::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX, HELD_BYTES_MAX};
 use std::net::SocketAddr;
 
-/// A client was refused something.
+/// A client's connection or request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the ZooKeeper client at {peer} {reason}")]
 pub struct Notice {
     /// The client.
     pub peer: SocketAddr,
-    /// What and why.
+    /// The reason for the rejection.
     pub reason: Reason,
 }
 
-/// What a client was refused, and why.
+/// Why a connection or request was rejected.
 #[expect(missing_docs, reason = "the message of each variant says what it is")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reason {

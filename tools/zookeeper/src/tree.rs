@@ -1,5 +1,5 @@
-//! The znodes, with the counters that ZooKeeper keeps of each, and the events that a change comes to. Which znodes a cluster has
-//! is in `layout`.
+//! The znode tree, with ZooKeeper's `Stat` counters and the watch events that each change triggers. `layout` defines
+//! which znodes a cluster has.
 //!
 //! The zxid is the metadata log offset. Znode times and versions are local to the node and reset on restart, so a watch
 //! may fire spuriously after a reconnect.
@@ -34,7 +34,7 @@ pub(crate) struct Znode {
     pub(crate) children_zxid: i64,
     children_version: i32,
     pub(crate) child_count: usize,
-    /// Kept, so that no small answer costs a walk of the tree.
+    /// Cached, so that a small response never requires a tree traversal.
     pub(crate) descendant_count: usize,
 }
 
@@ -56,9 +56,9 @@ impl Znode {
 /// A change is [`begin`](Self::begin), any puts and removals, then [`finish`](Self::finish).
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
-    /// By depth and path, so that siblings are neighbours. The parent of every znode is here too.
+    /// Keyed by depth and path, so that siblings are adjacent. Every znode's parent is present.
     znodes: BTreeMap<(usize, Box<str>), Znode>,
-    /// Of all paths and data.
+    /// The total size of all paths and data, in bytes.
     size: usize,
     zxid: i64,
     stamp: Stamp,
@@ -90,12 +90,12 @@ impl Tree {
     }
 
     pub(crate) fn begin(&mut self, stamp: Stamp) {
-        // The controller can change without a record. That is news also to a client that has seen this zxid.
+        // The controller can change without a metadata record. Advance the zxid so that clients still see a change.
         self.stamp = Stamp { zxid: stamp.zxid.max(self.zxid + 1), ..stamp };
         self.zxid = stamp.zxid;
     }
 
-    /// Gives a znode this data. It is made where it is missing, with its parents.
+    /// Sets a znode's data, creating the znode and its ancestors if they are missing.
     pub(crate) fn put(&mut self, path: &str, data: Option<&str>) {
         match self.znodes.get_mut(&key(path)) {
             None => self.create(path, data, 0),
@@ -111,13 +111,13 @@ impl Tree {
         }
     }
 
-    /// Makes a znode anew, as a new session of its owner did.
+    /// Recreates an ephemeral znode, as a new session of its owner would.
     pub(crate) fn put_ephemeral(&mut self, path: &str, data: &str, owner: i64) {
         self.remove(path);
         self.create(path, Some(data), owner);
     }
 
-    /// Removes a znode, if it is there, after all below it.
+    /// Removes a znode, if it exists, after its descendants.
     pub(crate) fn remove(&mut self, path: &str) {
         for child in self.children(path).map(|name| format!("{path}/{name}")).collect::<Vec<_>>() {
             self.remove(&child);
@@ -159,7 +159,7 @@ impl Tree {
     }
 }
 
-/// Of `/a/b/c`: `/a/b`, `/a`, `/`.
+/// For `/a/b/c`, yields `/a/b`, `/a` and `/`.
 pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     path.rmatch_indices('/').map(|(position, _)| &path[..position.max(1)]).filter(move |ancestor| *ancestor != path)
 }

@@ -1,5 +1,5 @@
-//! Jute, ZooKeeper's encoding: big-endian numbers; bytes, texts and lists behind a 32-bit length, -1 for null. A frame is such
-//! bytes too. What the fields mean is in `request` and `connection`.
+//! Jute, ZooKeeper's encoding. Integers are big-endian. Buffers, strings and lists have a 32-bit length prefix, which
+//! is -1 for null. Frames are length-prefixed too. `request` and `connection` interpret the fields.
 
 use crate::notice::Reason;
 
@@ -19,7 +19,7 @@ impl<'a> Reader<'a> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// Null counts as empty.
+    /// Reads a length-prefixed buffer. Null is read as empty.
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Reason> {
         let size = usize::try_from(self.int()?).unwrap_or(0);
         self.0.split_off(..size).ok_or(Reason::Malformed)
@@ -36,7 +36,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Fields on their way to a client.
+/// Encodes the fields of an outgoing frame.
 #[derive(Default)]
 pub(crate) struct Writer(pub(crate) Vec<u8>);
 

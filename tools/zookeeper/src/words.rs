@@ -1,4 +1,4 @@
-//! The four-letter words that monitors send in place of a first frame. Latencies are not measured and stand at 0.
+//! The four-letter commands that monitors send instead of a connect request. Latencies are always reported as 0.
 
 use crate::cluster::Mode;
 use crate::connection::Connection;
@@ -6,7 +6,7 @@ use crate::layout::session_of;
 use crate::server::Server;
 use std::collections::BTreeSet;
 
-/// The text that is sent before the connection ends.
+/// The response to a command, after which the connection is closed.
 pub(crate) fn answer(server: &Server, word: &[u8; 4], now_ms: u64) -> String {
     let Server { cluster, tree, connections, .. } = server;
     let sum = |of: fn(&Connection) -> u64| connections.values().map(of).sum::<u64>();
@@ -22,7 +22,7 @@ pub(crate) fn answer(server: &Server, word: &[u8; 4], now_ms: u64) -> String {
         "Latency min/avg/max: 0/0/0\nReceived: {received}\nSent: {sent}\nConnections: {open}\nOutstanding: 0\n\
          Zxid: {zxid:#x}\nMode: {mode}\nNode count: {znodes}\n"
     );
-    // Monitors match this with patterns that want a release of ZooKeeper and a date.
+    // Monitors parse this with patterns that expect a ZooKeeper version and a build date.
     let version = format!("3.8.4-ringlog-{}, built on 01/01/1970 00:00 GMT", protocol::build::VERSION);
     let clients = || connections.values().map(client_line).collect::<String>();
     match word {

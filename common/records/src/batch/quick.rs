@@ -11,7 +11,7 @@ pub(super) fn record(bytes: &[u8]) -> Option<(Fields<()>, usize)> {
     record_with(bytes, |_| ())
 }
 
-/// The same, with what `read` makes of the key and the value.
+/// The same fast path, with `read` applied to the key and the value.
 #[inline(always)]
 pub(super) fn record_with<T>(bytes: &[u8], read: impl Fn(&[u8]) -> T) -> Option<(Fields<T>, usize)> {
     let mut at = 0;
@@ -62,7 +62,7 @@ mod tests {
     use super::super::{fields, varint::Cursor};
     use super::record;
 
-    /// Timestamp and offset delta, key and value, bytes taken.
+    /// The timestamp delta, offset delta, key, value and encoded size.
     type Read = (i64, i32, Option<()>, Option<()>, usize);
 
     /// The full parser's result for the same bytes, if it accepts them.

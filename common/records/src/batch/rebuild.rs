@@ -7,8 +7,8 @@ use super::layout::{self, HEADER_LEN};
 use super::{BatchError, BatchView, Limits, check};
 use crate::compress::{self, Codec, CompressError, transcode};
 
-/// `batch` with its records compressed by `codec`, in at most `batch_bytes_max`; `max_timestamp` is that of its records, in
-/// milliseconds. `level` as in [`compress`](crate::compress::compress).
+/// Recompresses `batch` with `codec`, into at most `batch_bytes_max` bytes. `max_timestamp` is the largest record
+/// timestamp, in milliseconds. `level` is as in [`compress`](crate::compress::compress).
 pub fn recompress(
     batch: &BatchView<'_>,
     codec: Codec,

@@ -1,5 +1,5 @@
-//! gzip (RFC 1952) by flate2: several members in a row are one stream, and bytes behind the last that begin no other are passed
-//! over, as Java's `GZIPInputStream` has it.
+//! gzip (RFC 1952) using flate2. As in Java's `GZIPInputStream`, consecutive members form one stream, and trailing
+//! bytes that do not start a member are ignored.
 
 use std::io::{self, Read};
 

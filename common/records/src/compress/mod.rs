@@ -119,8 +119,8 @@ impl From<CompressError> for io::Error {
     }
 }
 
-/// Compresses `input`. `level` is the codec's own scale and is clamped into its range: gzip 0 to 9, zstd as the library
-/// has it (-131072 to 22), lz4 1 to 12; snappy has none and ignores it. `None` is Kafka's default: gzip 6, zstd 3, lz4's fast way.
+/// Compresses `input`. `level` uses the codec's own scale and is clamped to its range: gzip 0 to 9, zstd -131072 to 22,
+/// lz4 1 to 12. Snappy ignores it. `None` is Kafka's default: gzip 6, zstd 3, and lz4's fast compressor.
 #[must_use]
 #[expect(clippy::expect_used, reason = "a vector takes every byte")]
 pub fn compress(codec: Codec, level: Option<i32>, input: &[u8]) -> Vec<u8> {
@@ -178,9 +178,10 @@ const HELD_BYTES: usize = 7 << 20;
 
 /// A streaming decompressor with a limit on its total output.
 ///
-/// Memory held while reading, beside the input: gzip its 32 KiB window, snappy one block (at most 22 times its compressed
-/// bytes), lz4 one block (at most 4 MiB and at most 255 times its compressed bytes) and 64 KiB of history, zstd its window.
-/// A block of snappy that would be more than [`held_bytes_max`] is decoded in pieces, and a window of zstd refused. Errors come as `io::Error` with a [`CompressError`] inside.
+/// Memory held while reading, besides the input: gzip its 32 KiB window, snappy one block (at most 22 times its
+/// compressed size), lz4 one block (at most 4 MiB and at most 255 times its compressed size) and 64 KiB of history,
+/// zstd its window. A snappy block larger than [`held_bytes_max`] is decoded in chunks, and a larger zstd window is
+/// rejected. Errors are `io::Error`s that wrap a [`CompressError`].
 pub struct Decoder<'a> {
     codec: Codec,
     source: Source<'a>,

@@ -1,4 +1,4 @@
-//! The two questions that OAuth needs a server for, and webhooks. All block.
+//! A blocking HTTP client for OAuth (fetching key sets and tokens) and for webhooks.
 
 mod tls;
 
@@ -9,26 +9,26 @@ use std::time::Duration;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector, TcpConnector};
 
-/// More than any set of keys or any token.
+/// The limit on a response body. It exceeds any real key set or token.
 const ANSWER_BYTES_MAX: u64 = 256 << 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// For a GET. A POST carries credentials, and follows none.
+/// The redirect limit of a GET. A POST carries credentials, so it follows no redirects.
 const REDIRECTS_MAX: u32 = 10;
 
-/// A `file:`, `http:` or `https:` address, and whom it is believed by.
+/// A `file:`, `http:` or `https:` URL, with the TLS configuration that verifies its server.
 #[derive(Clone, Debug)]
 pub(crate) struct Endpoint {
     url: String,
     tls: TlsConnector,
 }
 
-/// Sends a document of JSON to an `http:` or `https:` address.
+/// Posts a JSON document to an `http:` or `https:` URL.
 pub fn post_json(url: &str, document: &str) -> Result<(), String> {
     let agent = Endpoint::new(url, TlsConnector::default())?.agent(0);
     body(agent.post(url).content_type("application/json").send(document)).map(drop)
 }
 
-/// An agent for `url` that keeps its connections, with the `ssl.*` settings among `keys`. It reads their files, so it blocks.
+/// Builds a reusable agent for `url` from the `ssl.*` settings in `keys`. Blocks while it reads the files they name.
 pub fn http_agent(url: &str, keys: crate::Keys<'_>) -> Result<ureq::Agent, String> {
     let tls = TlsConnector::read(keys, url).map_err(|error| error.to_string())?;
     Ok(Endpoint::new(url, tls)?.agent(0))
@@ -40,7 +40,7 @@ impl Endpoint {
         is_known.then(|| Endpoint { url: url.to_owned(), tls }).ok_or("expected https://…, http://… or file:…")
     }
 
-    /// Where it lies, if it is a file.
+    /// The file path, if this is a `file:` URL.
     pub(crate) fn path(&self) -> Option<&str> {
         self.url.strip_prefix("file:").map(|rest| rest.strip_prefix("//").unwrap_or(rest))
     }
@@ -56,7 +56,7 @@ impl Endpoint {
         body(self.agent(0).post(&self.url).header("Authorization", authorization).send_form(form.iter().copied()))
     }
 
-    /// It uses no proxy, and no redirect leads from HTTPS to HTTP.
+    /// Builds an agent that uses no proxy and never follows a redirect from HTTPS to HTTP.
     fn agent(&self, redirects_max: u32) -> ureq::Agent {
         let config = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None);
         let config = config.max_redirects(redirects_max).https_only(self.url.starts_with("https:"));

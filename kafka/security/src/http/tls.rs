@@ -26,7 +26,7 @@ pub(crate) struct TlsConnector {
 }
 
 impl TlsConnector {
-    /// By the `ssl.*` among the `options` of a JAAS configuration; blocks. As in Kafka, they are read only for an `https:` URL.
+    /// Reads the `ssl.*` options of a JAAS configuration. Blocks. As in Kafka, they are read only for an `https:` URL.
     pub(crate) fn read(options: Keys<'_>, url: &str) -> Result<TlsConnector, SettingError> {
         if !url.starts_with("https:") {
             return Ok(TlsConnector::default());

@@ -1,4 +1,4 @@
-//! Where a client gets its token of OAuth: from a file, or from the provider for its own id and secret (RFC 6749 4.4).
+//! A client's OAuth token, read from a file or fetched with the client credentials grant (RFC 6749, section 4.4).
 
 use super::jwt;
 use crate::Secret;
@@ -13,25 +13,25 @@ use std::time::{Duration, Instant, SystemTime};
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const ID: &str = "sasl.oauthbearer.client.credentials.client.id";
 const SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
-/// A token is fetched anew when this part of its life is over.
+/// A token is refreshed once this fraction of its remaining lifetime has passed.
 const RENEW_AT: f64 = 0.75;
-/// No sooner than this, whatever has come of it.
+/// The minimum interval between fetches, whether they succeed or fail.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// Fetches and caches a client's token.
 #[derive(Debug)]
 pub(super) struct TokenSource {
     endpoint: Endpoint,
     authorization: Secret<String>,
     scope: Option<String>,
-    /// `key=value`, each with SASL's separator behind it.
+    /// The SASL extensions as `key=value` pairs, each followed by the separator `\x01`.
     pub(super) extensions: String,
-    /// The token, and when the next one is fetched.
+    /// The current token, and the time of the next refresh.
     current: Renewable<(Secret<String>, Instant)>,
 }
 
 impl TokenSource {
-    /// By a client's settings, or else the `options` of its JAAS. It has no token yet.
+    /// Reads the client's settings, falling back to its JAAS `options`. Does not fetch a token.
     pub(super) fn read(keys: Keys<'_>, options: &super::jaas::Options) -> Result<TokenSource, SettingError> {
         let url = keys
             .get(URL)
@@ -52,12 +52,12 @@ impl TokenSource {
         })
     }
 
-    /// The last that was fetched.
+    /// The most recently fetched token. Empty until a fetch succeeds.
     pub(super) fn token(&self) -> String {
         self.current.current().0.0.clone()
     }
 
-    /// Fetches one if that is due; blocks.
+    /// Fetches a new token if a refresh is due, and keeps the old one on failure. Blocks.
     pub(super) fn refresh(&self) -> Result<(), String> {
         if Instant::now() < self.current.current().1 {
             return Ok(());

@@ -1,31 +1,31 @@
-//! What Kafka's tool says on standard error once all files are shown, in its words and its order.
+//! The warnings that Kafka's tool prints to standard error after all files, with the same text and order.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// A sentence about a file, and what it is about.
+/// The kind of problem found in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// An index leads to another batch.
+    /// An index entry points to the wrong batch.
     Mismatch,
-    /// An index of times has another time than the batch.
+    /// A time index entry's timestamp differs from the batch's.
     Time,
-    /// Its times do not rise.
+    /// The timestamps of a time index are out of order.
     TimeOrder,
-    /// It names an offset that no batch ends with.
+    /// An index entry has an offset that is not the last offset of any batch.
     NotFound,
     /// Offsets are missing in a log, as after compaction.
     Gap,
 }
 
-/// All of them.
+/// The findings of all files.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     found: Vec<(Kind, PathBuf, String)>,
 }
 
 impl Findings {
-    /// Two numbers that do not go together.
+    /// Records a finding with the two values that conflict.
     pub(super) fn add(&mut self, kind: Kind, path: &Path, one: i64, other: i64) {
         let text = match kind {
             Kind::Mismatch => format!("  Index offset: {one}, log offset: {other}"),
@@ -37,7 +37,7 @@ impl Findings {
         self.found.push((kind, std::path::absolute(path).unwrap_or_else(|_| path.to_owned()), text));
     }
 
-    /// Whether one of them is more than a gap.
+    /// Whether any finding is something other than an offset gap.
     pub(super) fn are_bad(&self) -> bool {
         self.found.iter().any(|(kind, ..)| *kind != Kind::Gap)
     }

@@ -4,7 +4,7 @@ use cli::console::shape_json;
 use protocol::Reader;
 use protocol::shape::{Shape, Value};
 
-/// A value, written as JSON without blanks.
+/// Renders a value as compact JSON.
 pub(super) fn render(value: &Value<'_>) -> String {
     shape_json::render(value, quoted)
 }
@@ -27,7 +27,7 @@ fn quoted(text: &str) -> String {
     out + "\""
 }
 
-/// A message that says its version itself, in the first of its fields.
+/// Renders a message that is prefixed with its own version.
 pub(super) fn embedded(file: &[Shape], name: &str, bytes: &[u8]) -> Option<String> {
     let shape = file.iter().find(|shape| shape.name == name)?;
     let mut reader = Reader::new(bytes);

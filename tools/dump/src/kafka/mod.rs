@@ -1,5 +1,6 @@
-//! `kafka-dump-log`: Kafka 4.3.1's options and its text, for segments, metadata snapshots and Kafka's indexes. Files that only Ringlog
-//! has are shown as by `ringlog dump-log`, which also finds the first bad byte of each kind.
+//! `kafka-dump-log`, with the options and output of Kafka 4.3.1, for segments, metadata snapshots and Kafka's indexes.
+//! Ringlog's own file types are printed as by `ringlog dump-log`, which also finds the first corrupt byte in each type
+//! of file.
 
 mod decode;
 mod findings;
@@ -70,7 +71,7 @@ pub struct DumpLogArgs {
     version: bool,
 }
 
-/// Prints every file; what is wrong with one keeps no other from being shown.
+/// Prints every file. An error in one file does not stop the others from being printed.
 pub fn run(args: &DumpLogArgs) -> Outcome {
     if args.version {
         let _ = cli::io::on_process(cli::applet::print_version);
@@ -115,7 +116,7 @@ impl DumpLogArgs {
         self.print_data_log || is_decoded || !matches!(self.decoder(), Decoder::Plain { .. })
     }
 
-    /// Prints one file; what is wrong in it.
+    /// Prints one file, and returns its error, if any.
     fn show(&self, path: &Path, findings: &mut Findings, out: &mut impl Write) -> io::Result<Option<String>> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
         let (stem, kind) = name.rsplit_once('.').unwrap_or((&name, ""));
@@ -142,7 +143,7 @@ impl DumpLogArgs {
         }
     }
 
-    /// A file that Kafka does not have.
+    /// Prints a file of a type that only Ringlog has.
     fn as_ours(&self, path: &Path, out: &mut impl Write) -> io::Result<Option<String>> {
         let is_brief = self.index_sanity_check || self.verify_index_only;
         let wrong = if is_brief { crate::one(path, &mut io::sink()) } else { crate::one(path, out) }?;

@@ -1,8 +1,8 @@
-//! Bytes as Java prints them where they are no UTF-8.
+//! Decodes invalid UTF-8 as Java does.
 
 use std::borrow::Cow;
 
-/// As [`String::from_utf8_lossy`], but a surrogate, whole or begun, is one replacement character and not one for each byte.
+/// Like [`String::from_utf8_lossy`], but a complete or partial surrogate becomes a single replacement character.
 pub(super) fn as_in_java(mut bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = str::from_utf8(bytes) {
         return Cow::Borrowed(text);

@@ -1,4 +1,4 @@
-//! One client could end the node, fill its memory, or keep the others out.
+//! A single client must not crash the node, exhaust its memory, or lock out other clients.
 
 use crate::rig::*;
 use zookeeper::limits::*;

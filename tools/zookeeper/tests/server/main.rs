@@ -1,4 +1,4 @@
-//! The machine against bytes that are written out here. Real clients meet it in testing/clients/test_zookeeper.py.
+//! Tests the server's state machine with handwritten bytes. testing/clients/test_zookeeper.py uses real clients.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod bounds;

@@ -1,10 +1,10 @@
-//! Old tools would misread the cluster, or believe that they have changed it.
+//! Legacy tools must read the cluster correctly, and their writes must not appear to succeed.
 
 use crate::rig::*;
 use std::sync::Arc;
 use zookeeper::{Chroot, Reason, Server};
 
-/// The texts are what a Kafka 3.9.1 wrote, with shorter ids, hosts and times.
+/// The expected data was written by Kafka 3.9.1. Ids, hosts and timestamps are shortened.
 #[test]
 fn znodes_have_kafkas_bytes() {
     let broker = concat!(

@@ -1,4 +1,4 @@
-//! A server with a small cluster, and a client that knows the bytes.
+//! A server with a small cluster, and a client that encodes requests by hand.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub(crate) fn int(bytes: &[u8]) -> i32 {
     i32::from_be_bytes(*bytes.first_chunk().unwrap())
 }
 
-/// The pieces that stand behind their sizes, one after the other.
+/// Iterates over consecutive length-prefixed buffers.
 pub(crate) fn pieces(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let size = int(bytes.split_off(..4)?) as usize;
@@ -76,7 +76,7 @@ impl Rig {
         rig
     }
 
-    /// Goes on with another connection, which begins with these bytes.
+    /// Switches to a new connection and sends `first` on it.
     pub(crate) fn connect(&mut self, first: &[u8]) -> Vec<u8> {
         self.client = self.server.handle_accept(peer(1), 0).unwrap();
         self.exchange(first)
@@ -92,7 +92,7 @@ impl Rig {
         got
     }
 
-    /// The body of the answer, or its error code.
+    /// Sends a request, and returns the response body or the error code.
     pub(crate) fn ask(&mut self, operation: i32, path: &str, rest: &[u8]) -> Result<Vec<u8>, i32> {
         let answer = self.exchange(&request(operation, path, rest));
         match int(&answer[16..]) {
@@ -112,7 +112,7 @@ impl Rig {
         names
     }
 
-    /// Changes the cluster, and returns what the client hears of it.
+    /// Changes the cluster, and returns the watch events that the client receives.
     pub(crate) fn change(&mut self, change: impl FnOnce(&mut Cluster)) -> Vec<String> {
         let mut cluster = self.server.cluster().clone();
         cluster.version += 1;

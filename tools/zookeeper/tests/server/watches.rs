@@ -1,4 +1,4 @@
-//! A monitor would miss a change, or hear of one that did not happen.
+//! Watches must report every change, and no change that did not happen.
 
 use crate::rig::*;
 

@@ -1,4 +1,4 @@
-//! One message: reading it out of bytes that nobody has checked, and writing its head.
+//! Parses one legacy message from untrusted bytes, and encodes one.
 
 use super::MessageSetError;
 use crate::batch::{NO_TIMESTAMP, layout};
@@ -6,13 +6,13 @@ use crate::compress::{Codec, Decoder};
 use crate::crc::{Crc32, crc32};
 use std::fmt;
 
-/// Offset and size: what the size does not count.
+/// The length of the offset and size fields, which the size does not include.
 pub(super) const PREFIX_LEN: usize = layout::LENGTH_PREFIX_LEN;
-/// Where the attributes lie, in both formats.
+/// The position of the attributes in both formats.
 const ATTRIBUTES: usize = layout::MAGIC + 1;
-/// Codec in the attributes.
+/// The codec bits of the attributes.
 const CODEC_MASK: u8 = 0x07;
-/// LogAppendTime in the attributes of magic 1.
+/// The LogAppendTime flag in the attributes of magic 1.
 pub(super) const LOG_APPEND_TIME: u8 = 0x08;
 
 /// The format of a message.
@@ -36,7 +36,7 @@ impl Magic {
         [Magic::V0, Magic::V1].into_iter().find(|magic| *magic as u8 == byte)
     }
 
-    /// From the start of a message to its key's length.
+    /// The number of bytes before the key length field.
     pub(super) const fn head_len(self) -> usize {
         match self {
             Magic::V0 => ATTRIBUTES + 1,
@@ -44,21 +44,21 @@ impl Magic {
         }
     }
 
-    /// The smallest size field: no key, no value.
+    /// The smallest valid size field, that of a message without a key or a value.
     pub(super) const fn size_min(self) -> usize {
         self.head_len() + 2 * 4 - PREFIX_LEN
     }
 
-    /// Bytes of a message with this key and value, prefix included.
+    /// The encoded size of a message with this key and value, including the prefix.
     pub(super) fn message_len(self, key: Option<&[u8]>, value: Option<&[u8]>) -> usize {
         PREFIX_LEN + self.size_min() + key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len)
     }
 }
 
-/// One message whose checksum is right. A wrapper is shown as it is; what is in it is not looked at.
+/// A message with a verified checksum. The messages inside a wrapper are neither decompressed nor validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message<'a> {
-    /// Its offset: absolute, or, inside a wrapper of magic 1, counted from the first.
+    /// The absolute offset, or a relative offset inside a wrapper of magic 1.
     pub offset: i64,
     /// Its format.
     pub magic: Magic,
@@ -73,7 +73,7 @@ pub struct Message<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// The codec's number; 0 for a message that is no wrapper.
+    /// The codec id, which is 0 unless the message is a wrapper.
     #[must_use]
     pub fn codec(&self) -> u8 {
         self.attributes & CODEC_MASK
@@ -102,7 +102,7 @@ impl<'a> Message<'a> {
         })
     }
 
-    /// Reads the message that is all of `bytes`, the `index`th; `set` is the magic that it must have.
+    /// Parses `bytes` as exactly one message, at `index` in its set. `set` is the required magic, if known.
     pub(super) fn read(bytes: &'a [u8], index: i32, set: Option<Magic>) -> Result<Self, MessageSetError> {
         let magic = check_magic(bytes, index, set)?;
         let least = magic.size_min();
@@ -130,7 +130,7 @@ impl<'a> Message<'a> {
     }
 }
 
-/// The magic, which decides about everything that follows, is looked at before the size.
+/// The magic determines the rest of the layout, so it is checked before the size.
 fn check_magic(bytes: &[u8], index: i32, set: Option<Magic>) -> Result<Magic, MessageSetError> {
     let Some(&got) = bytes.get(layout::MAGIC) else {
         let got = bytes.len().saturating_sub(PREFIX_LEN) as i32;
@@ -139,7 +139,7 @@ fn check_magic(bytes: &[u8], index: i32, set: Option<Magic>) -> Result<Magic, Me
     match (Magic::from_byte(got), set) {
         (Some(magic), None) => Ok(magic),
         (Some(magic), Some(expected)) if magic == expected => Ok(magic),
-        // A batch of magic 2 is a format of its own, which a set may not have among its messages.
+        // A message set must not mix formats, nor contain a batch of magic 2.
         (known, Some(expected)) if known.is_some() || got == 2 => {
             Err(MessageSetError::MixedMagic { index, got: got as i8, expected })
         }
@@ -147,7 +147,7 @@ fn check_magic(bytes: &[u8], index: i32, set: Option<Magic>) -> Result<Magic, Me
     }
 }
 
-/// Bytes of a whole message by the first [`PREFIX_LEN`] of them.
+/// The total size of a message, from its first [`PREFIX_LEN`] bytes.
 pub(super) fn len_by_prefix(prefix: &[u8; PREFIX_LEN], index: i32) -> Result<usize, MessageSetError> {
     let size = i32::from_be_bytes(field(prefix, layout::BATCH_LENGTH));
     match usize::try_from(size) {
@@ -156,7 +156,7 @@ pub(super) fn len_by_prefix(prefix: &[u8; PREFIX_LEN], index: i32) -> Result<usi
     }
 }
 
-/// A length and as many bytes, or null.
+/// Reads a nullable length-prefixed field, and returns it with the remaining bytes.
 fn nullable(bytes: &[u8]) -> Result<(Option<&[u8]>, &[u8]), &'static str> {
     const SHORT: &str = "it is shorter than its lengths say";
     let (len, rest) = bytes.split_first_chunk().ok_or(SHORT)?;
@@ -176,7 +176,7 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     field
 }
 
-/// Iterates over the messages of a set as they lie there; the first flaw is the last item.
+/// Iterates over the messages of a set without decompressing wrappers. The first error ends the iteration.
 #[must_use]
 pub fn messages(set: &[u8]) -> Messages<'_> {
     Messages { rest: set, index: 0, magic: None, stopped: false }
@@ -221,7 +221,7 @@ impl<'a> Iterator for Messages<'a> {
     }
 }
 
-/// Hands the bytes of a message to `put`, piece by piece: head and lengths are built, key and value are as they are.
+/// Encodes a message by calling `put` with each part. The key and the value are passed without copying.
 pub(super) fn write(message: &Message<'_>, mut put: impl FnMut(&[u8])) {
     let Message { offset, magic, attributes, timestamp, key, value } = *message;
     let size = magic.message_len(key, value) - PREFIX_LEN;
@@ -238,7 +238,7 @@ pub(super) fn write(message: &Message<'_>, mut put: impl FnMut(&[u8])) {
     body.iter().for_each(|piece| put(piece));
 }
 
-/// A length as the format stores it.
+/// Encodes the length of a nullable field.
 fn nullable_len(bytes: Option<&[u8]>) -> [u8; 4] {
     bytes.map_or(-1, |bytes| bytes.len() as i32).to_be_bytes()
 }

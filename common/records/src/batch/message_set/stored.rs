@@ -1,8 +1,9 @@
-//! Stored: messages that a broker before 0.11 wrote into its log become batches with the same offsets, timestamps, keys and
-//! values, as Kafka's own readers hand them out. Unlike a client's set, a log mixes formats, has offsets that count, gaps where
-//! it was compacted, and timestamps that the broker chose.
+//! Up-converts messages that a broker before Kafka 0.11 stored in its log. The batches have the offsets, timestamps,
+//! keys and values that Kafka's readers return. Unlike a producer's message set, a log can mix formats, and has
+//! assigned offsets, gaps from compaction, and log append times.
 //!
-//! Runs of plain messages become batches of about [`RUN_BYTES`], each wrapper one of its codec.
+//! Consecutive uncompressed messages become batches of about [`RUN_BYTES`]. Each wrapper becomes a batch with the same
+//! codec.
 
 use super::message::{self, Message, PREFIX_LEN};
 use super::{Magic, MessageSetError, messages};
@@ -11,13 +12,13 @@ use crate::compress::Codec;
 use std::borrow::Cow;
 use std::io::Read;
 
-/// Plain bytes of records from which on a run of messages is a batch.
+/// The uncompressed size at which a run of messages is closed as a batch.
 const RUN_BYTES: usize = 64 << 10;
 
-/// What the first bytes of a message say.
+/// The fields at the start of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoredFront {
-    /// Its offset; of a wrapper the last one inside.
+    /// The message's offset. For a wrapper, the offset of its last inner message.
     pub offset: i64,
     /// Its format.
     pub magic: Magic,
@@ -25,7 +26,7 @@ pub struct StoredFront {
     pub size_bytes: usize,
 }
 
-/// What begins at the front of `bytes`, if it can be a message of format 0 or 1.
+/// Reads the first fields of `bytes`, if they can start a message of magic 0 or 1.
 #[must_use]
 pub fn front_of_stored(bytes: &[u8]) -> Option<StoredFront> {
     let magic = Magic::from_byte(*bytes.get(layout::MAGIC)?)?;
@@ -34,8 +35,8 @@ pub fn front_of_stored(bytes: &[u8]) -> Option<StoredFront> {
     (size_bytes >= PREFIX_LEN + magic.size_min()).then_some(StoredFront { offset, magic, size_bytes })
 }
 
-/// What a fetch from offset `asked` has brought, with batches in place of old messages. No batch joins messages from both sides of
-/// that offset. What follows the last whole message or batch stays as it is.
+/// Up-converts the legacy messages in the records of a fetch from offset `asked`. No resulting batch spans that offset.
+/// Bytes after the last complete message or batch are left unchanged.
 pub fn upgrade_fetched(records: &[u8], asked: i64) -> Result<Cow<'_, [u8]>, MessageSetError> {
     let (mut upgrade, mut upgraded, mut kept_from, mut rest) = (Upgrade::new(0), Vec::new(), 0, records);
     loop {
@@ -66,7 +67,7 @@ pub fn upgrade_fetched(records: &[u8], asked: i64) -> Result<Cow<'_, [u8]>, Mess
     Ok(Cow::Owned(upgraded))
 }
 
-/// Makes batches of messages that are given one after the other.
+/// Converts a sequence of legacy messages to batches.
 #[derive(Debug)]
 pub struct Upgrade {
     /// The lowest offset that the next record may have.
@@ -74,34 +75,34 @@ pub struct Upgrade {
     run: Option<Run>,
 }
 
-/// A batch in the making.
+/// The batch being built.
 #[derive(Debug)]
 struct Run {
     builder: BatchBuilder,
     base: i64,
-    /// The timestamp that a broker chose, in milliseconds.
+    /// The log append time in milliseconds, if the broker set the timestamps.
     append_time: Option<i64>,
 }
 
 impl Upgrade {
-    /// For messages from this offset on.
+    /// Creates a converter for messages at or after this offset.
     #[must_use]
     pub fn new(next: i64) -> Upgrade {
         Upgrade { next, run: None }
     }
 
-    /// The offset behind the last record.
+    /// The offset after the last record.
     #[must_use]
     pub fn next_offset(&self) -> i64 {
         self.next
     }
 
-    /// A batch of format 2 follows, which ends below `next`.
+    /// Advances past a batch of magic 2 whose last offset is below `next`.
     pub fn pass(&mut self, next: i64) {
         self.next = next;
     }
 
-    /// Takes the message that is all of `bytes`; batches that are complete go to `put`.
+    /// Converts `bytes`, which hold exactly one message, and calls `put` with each completed batch.
     pub fn take(&mut self, bytes: &[u8], put: &mut dyn FnMut(&[u8])) -> Result<(), MessageSetError> {
         let message = Message::read(bytes, 0, None)?;
         if message.codec() == Codec::None.id() {
@@ -114,7 +115,7 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Hands out what is left.
+    /// Calls `put` with the batch being built, if there is one.
     pub fn finish(&mut self, put: &mut dyn FnMut(&[u8])) {
         let Some(Run { builder, append_time, .. }) = self.run.take() else { return };
         let mut batch = builder.build();
@@ -124,7 +125,8 @@ impl Upgrade {
         put(&batch);
     }
 
-    /// What is in a wrapper: with absolute offsets, or such as count from the first, the last of which is the wrapper's (KIP-31).
+    /// Converts a wrapper's inner messages. Their offsets are absolute, or relative with the last one at the wrapper's
+    /// offset (KIP-31).
     fn unwrap(&mut self, wrapper: &Message<'_>, put: &mut dyn FnMut(&[u8])) -> Result<(), MessageSetError> {
         let codec = wrapper.wrapper_codec()?;
         let mut decoder = wrapper.decoder(codec, Limits::default().decompressed_bytes_max)?;
@@ -144,7 +146,7 @@ impl Upgrade {
         Ok(())
     }
 
-    /// Adds one record, to the batch in the making where it can be in there.
+    /// Appends a record to the batch being built, or to a new batch if it cannot join that one.
     fn append(
         &mut self,
         message: &Message<'_>,
@@ -209,7 +211,7 @@ mod tests {
         message(magic, offset, codec.id() | flags, 777, &packed)
     }
 
-    /// Offset, timestamp and value of each record, and who chose the timestamps.
+    /// The offset, timestamp, value and timestamp type of a record.
     type Read = (i64, i64, Vec<u8>, TimestampType);
 
     fn upgraded(log: &[Vec<u8>]) -> Result<Vec<Read>, MessageSetError> {
@@ -243,7 +245,7 @@ mod tests {
                 message(Magic::V0, 3, 0, -1, b"3"),
                 // Absolute offsets, with a gap.
                 wrapper(Magic::V0, codec, 6, 0, &[4, 6].map(|at| message(Magic::V0, at, 0, -1, b"k"))),
-                // Offsets from the first, the last of them the wrapper's.
+                // Relative offsets, of which the last corresponds to the wrapper's offset.
                 wrapper(Magic::V1, codec, 12, 0, &[0, 2].map(|at| message(Magic::V1, at, 0, 50 + at, b"k"))),
                 wrapper(Magic::V1, codec, 13, LOG_APPEND_TIME, &[message(Magic::V1, 0, 0, 1, b"k")]),
                 message(Magic::V1, 14, LOG_APPEND_TIME, 60, b"k14"),

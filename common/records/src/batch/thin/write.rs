@@ -1,4 +1,4 @@
-//! The records that stay, written one behind the other a piece at a time, and compressed again where they were.
+//! Writes the retained records in bounded chunks, and recompresses them if the batch was compressed.
 
 use super::super::BatchView;
 use super::super::varint::{put_varint, put_varlong, varlong_len};
@@ -6,19 +6,20 @@ use super::PIECE_BYTES;
 use super::walk::RecordSpan;
 use crate::compress::{Codec, Codecs, Encoder};
 
-/// Bytes that a record grows by at most where its timestamp is written anew: the longest varint of it, and its length's.
+/// The most that a record grows when its timestamp delta is rewritten, counting the varints of the delta and the
+/// length.
 const MOVED_BYTES_MAX: usize = 12;
 
-/// How far a batch is written.
+/// The progress of writing one batch.
 #[derive(Default)]
 pub(super) struct Writing {
-    /// Takes the place of the base timestamp.
+    /// The delete horizon, which replaces the base timestamp.
     horizon_ms: Option<i64>,
-    /// The first of the records that stay which is not written.
+    /// The index of the next retained record to write.
     next: usize,
-    /// A piece that is to be compressed.
+    /// The chunk to compress next.
     piece: Vec<u8>,
-    /// For what is more than one piece.
+    /// The streaming encoder, used when there is more than one chunk.
     encoder: Option<Encoder>,
 }
 
@@ -26,7 +27,7 @@ impl Writing {
     pub(super) fn begin(&mut self, batch: &BatchView<'_>, kept: &[RecordSpan], horizon_ms: Option<i64>) {
         (self.horizon_ms, self.next) = (horizon_ms, 0);
         self.piece.clear();
-        // A timestamp that counts from elsewhere may be longer.
+        // A timestamp delta from a different base may need a longer varint.
         let longer = if horizon_ms.is_some() { MOVED_BYTES_MAX } else { 0 };
         let bytes: usize = kept.iter().map(|span| span.end - span.start + longer).sum();
         let in_pieces = batch.codec() != Codec::None && bytes > PIECE_BYTES / 2;
@@ -37,7 +38,7 @@ impl Writing {
         self.horizon_ms
     }
 
-    /// Puts a piece behind `out`; true once it was the last one.
+    /// Appends one chunk to `out`. Returns true if it was the last.
     pub(super) fn piece(
         &mut self,
         batch: &BatchView<'_>,
@@ -64,7 +65,7 @@ impl Writing {
     }
 }
 
-/// Appends records from `next` on, about half of [`PIECE_BYTES`]; the first that is left.
+/// Appends about half of [`PIECE_BYTES`] of records, starting at `next`. Returns the index of the first unwritten one.
 fn put_records(
     out: &mut Vec<u8>,
     batch: &BatchView<'_>,
@@ -84,12 +85,12 @@ fn put_records(
     next
 }
 
-/// A record whose timestamp counts from `horizon` instead of `base`.
+/// Writes a record with its timestamp delta relative to `horizon` instead of `base`.
 fn put_moved(out: &mut Vec<u8>, body: &[u8], span: &RecordSpan, base: i64, horizon: i64) {
     let delta = base.wrapping_add(span.timestamp_delta).wrapping_sub(horizon);
     let rest = &body[span.rest..span.end];
     put_varint(out, (1 + varlong_len(delta) + rest.len()) as i32);
-    // The attributes of a record have no meaning yet.
+    // Record attributes are unused.
     out.push(0);
     put_varlong(out, delta);
     out.extend_from_slice(rest);

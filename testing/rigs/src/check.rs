@@ -1,4 +1,4 @@
-//! Holds what one partition gives back against what its clients know. Pure: no connection, no clock.
+//! Checks a partition's log against the clients' history. Pure: no I/O and no clock.
 
 use crate::history::{Acked, PlaceHistory};
 use crate::places::Place;
@@ -8,58 +8,58 @@ use std::collections::BTreeMap;
 /// A partition, read from its first offset to its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
-    /// The log's first offset.
+    /// The log start offset.
     pub start: i64,
-    /// The offset behind its last record.
+    /// The offset after the last record.
     pub end: i64,
-    /// Every record in the order that it came in: its offset, and who it is if anybody.
+    /// Every record in log order: its offset, and its identity if the value is valid.
     pub records: Vec<(i64, Option<Identity>)>,
-    /// Every batch: base offset, the offset behind it, checksum.
+    /// Every batch: base offset, next offset, checksum.
     pub batches: Vec<(i64, i64, u32)>,
     /// Bytes of all batches.
     pub bytes: u64,
 }
 
-/// What must not be.
+/// A broken guarantee.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// Acknowledged, and not there.
+    /// Acknowledged records are missing.
     #[error("{place}: {missing} of the acknowledged records {acked:?} are lost; the log has {start}..{end}")]
     Lost {
         /// The partition.
         place: String,
         /// The batch.
         acked: Acked,
-        /// How many of its records.
+        /// The number of its records that are missing.
         missing: u32,
         /// The log's first offset.
         start: i64,
         /// The log's end.
         end: i64,
     },
-    /// There, but not where the acknowledgement said.
+    /// An acknowledged batch is at a different offset than the response reported.
     #[error("{place}: the acknowledged batch {acked:?} lies elsewhere, at {at}")]
     Moved {
         /// The partition.
         place: String,
         /// The batch.
         acked: Acked,
-        /// Where its first record is.
+        /// The actual offset of its first record.
         at: i64,
     },
-    /// The log is shorter than a consumer or a commit has seen it.
+    /// The log end or the committed offset has moved back from a previously observed value.
     #[error("{place}: {what} reached {reached}, but the log or the commit is back at {now}")]
     Regressed {
         /// The partition.
         place: String,
-        /// Who had seen it.
+        /// What observed the higher offset.
         what: &'static str,
-        /// How far.
+        /// The offset that was observed.
         reached: i64,
-        /// Where it is now.
+        /// The current offset.
         now: i64,
     },
-    /// A consumer saw another batch at this offset.
+    /// A consumer saw a different batch at this offset.
     #[error("{place}: the batch at {base} is not the one that a consumer saw there")]
     Changed {
         /// The partition.
@@ -67,7 +67,7 @@ pub enum Violation {
         /// The batch's base offset.
         base: i64,
     },
-    /// Twice in the log.
+    /// A record is in the log twice.
     #[error("{place}: {identity:?} is there twice, the second time at {at}")]
     Duplicated {
         /// The partition.
@@ -77,7 +77,7 @@ pub enum Violation {
         /// Its second offset.
         at: i64,
     },
-    /// Behind a record that was sent after it, or without one that was sent before it.
+    /// A record follows one that was sent after it, or an earlier record is missing.
     #[error("{place}: {identity:?} at {at} follows sequence {before:?} of the same producer")]
     Reordered {
         /// The partition.
@@ -89,37 +89,37 @@ pub enum Violation {
         /// The sequence that came before it in the log.
         before: Option<u64>,
     },
-    /// Nobody sent these bytes to this partition.
+    /// No producer sent this record to this partition.
     #[error("{place}: nobody sent the record at {at} ({identity:?})")]
     Phantom {
         /// The partition.
         place: String,
         /// Its offset.
         at: i64,
-        /// Who it claims to be, if its bytes are right.
+        /// The identity in the value, if the value is valid.
         identity: Option<Identity>,
     },
-    /// Offsets that do not follow each other.
+    /// The offsets are not consecutive.
     #[error("{place}: offset {got} where {expected} should be")]
     Hole {
         /// The partition.
         place: String,
-        /// The offset that came.
+        /// The actual offset.
         got: i64,
-        /// The one that was due.
+        /// The expected offset.
         expected: i64,
     },
-    /// Retention took what it must leave.
+    /// Retention deleted more than its limit allows.
     #[error("{place}: starts at {start} with {bytes} bytes left, fewer than retention leaves")]
     Deleted {
         /// The partition.
         place: String,
         /// The log's first offset.
         start: i64,
-        /// What is left.
+        /// The bytes that remain.
         bytes: u64,
     },
-    /// A producer's next batch in order was refused as if it were not.
+    /// A producer's next batch was rejected as out of order.
     #[error("{place}: error {code} for the next sequence {sequence} of producer {producer}")]
     Refused {
         /// The partition.
@@ -131,13 +131,13 @@ pub enum Violation {
         /// Its sequence.
         sequence: u64,
     },
-    /// A producer id was handed out a second time.
+    /// A producer id was allocated twice.
     #[error("producer id {producer_id} was handed out twice")]
     IdTwice {
         /// The id.
         producer_id: i64,
     },
-    /// A topic is not what its last acknowledgement says.
+    /// A topic's existence contradicts its last acknowledged creation or deletion.
     #[error("topic {name}: {what}")]
     Topic {
         /// Its name.
@@ -145,28 +145,28 @@ pub enum Violation {
         /// What is wrong.
         what: &'static str,
     },
-    /// The node does not start, ends by itself, or does not answer.
+    /// The node fails to start, exits unexpectedly, or does not respond.
     #[error("the node: {0}")]
     Node(String),
 }
 
-/// What the summary counts.
+/// The category of a violation in the summary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
     /// Something acknowledged, committed or seen is gone.
     Lost,
-    /// Something is there twice.
+    /// A duplicate record.
     Duplicated,
-    /// Something is in the wrong place.
+    /// A record out of order or at the wrong offset.
     Reordered,
-    /// Something that nobody sent.
+    /// A record that no producer sent.
     Phantom,
     /// Everything else.
     Other,
 }
 
 impl Violation {
-    /// What it counts as, and how many records.
+    /// The violation's class, and the number of records affected.
     pub fn class(&self) -> (Class, u64) {
         match self {
             Violation::Lost { missing, .. } => (Class::Lost, u64::from(*missing)),
@@ -181,7 +181,8 @@ impl Violation {
     }
 }
 
-/// Everything that is wrong with one partition. `number` is the place's, `is_idempotent` says it of a producer.
+/// Returns all violations in one partition. `number` is its index in the list of places, and `is_idempotent` tells
+/// whether a producer is idempotent.
 pub fn check(
     number: usize,
     place: &Place,
@@ -199,7 +200,7 @@ pub fn check(
     check.violations
 }
 
-/// Records that a node without power acknowledged to nobody, and that are not there: no violation, but good to know of.
+/// Counts the missing records that were acknowledged after a power cut. They are reported, but are not violations.
 pub fn late_and_gone(number: usize, place: &Place, history: &PlaceHistory, found: &Found) -> u64 {
     let late = PlaceHistory { acked: history.late.clone(), ..PlaceHistory::default() };
     let mut check = Check { number, place, history: &late, found, violations: Vec::new() };
@@ -243,7 +244,8 @@ impl Check<'_> {
         }
     }
 
-    /// Each producer's sequences rise; an idempotent one's rise by one, from 0 unless retention took the beginning.
+    /// Each producer's sequences must increase. An idempotent producer's must be consecutive, and start at 0 unless
+    /// retention deleted the first ones.
     fn order(&mut self, is_idempotent: impl Fn(u32) -> bool) {
         let mut last: BTreeMap<u32, u64> = BTreeMap::new();
         let mut wrong = Vec::new();
@@ -273,7 +275,7 @@ impl Check<'_> {
         for acked in &self.history.acked {
             match acked.offset {
                 Some(offset) if offset >= self.found.start => self.acknowledged_at(acked, offset),
-                // Retention may have taken it, which is no fault's doing.
+                // Retention may have deleted it, which is not a loss.
                 _ if self.place.retained_bytes.is_some() => {}
                 _ => self.acknowledged_somewhere(acked),
             }
@@ -288,7 +290,7 @@ impl Check<'_> {
         }
     }
 
-    /// Lost, or only in another place than was said.
+    /// Reports an acknowledged batch as either lost or at the wrong offset.
     fn acknowledged_somewhere(&mut self, acked: &Acked) {
         let found: Vec<i64> = (0..acked.count).filter_map(|n| self.position_of(self.identity(acked, n))).collect();
         let missing = acked.count - found.len() as u32;
@@ -317,7 +319,7 @@ impl Check<'_> {
     }
 
     fn retention(&mut self) {
-        // What was counted when a segment was taken may since have lost a torn, unacknowledged tail.
+        // The size that retention saw may have included an unacknowledged tail that recovery has since truncated.
         let left_min = self.place.retained_bytes.map(|bytes| bytes.saturating_sub(TORN_BYTES_MAX));
         let Found { start, bytes, .. } = *self.found;
         if start > 0 && left_min.is_none_or(|min| bytes < min) {
@@ -339,7 +341,7 @@ impl Check<'_> {
     }
 }
 
-/// Most that the clients have unacknowledged in one partition.
+/// The most unacknowledged bytes that the clients can have in one partition.
 const TORN_BYTES_MAX: u64 = 1 << 20;
 
 #[cfg(test)]
@@ -367,7 +369,7 @@ mod tests {
         }
     }
 
-    /// A log of one record an entry.
+    /// Builds a log with one record for each entry.
     fn found(records: &[(u32, u64)]) -> Found {
         let records: Vec<_> =
             (0..).zip(records).map(|(at, &(producer, n))| (at, Some(identity(producer, n)))).collect();

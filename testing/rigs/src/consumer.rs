@@ -1,4 +1,4 @@
-//! What reads, commits and administers under load: it notes what it saw and what was acknowledged.
+//! The consumer and admin clients of the load. They record what they saw and what was acknowledged.
 
 use crate::check::Violation;
 use crate::history::{History, Seen, TopicState};
@@ -17,16 +17,16 @@ pub const GROUP: &str = "rigs";
 
 const FETCH_BYTES_MAX: i32 = 4 << 20;
 const FETCH_WAIT_MS: i32 = 10;
-/// Topics that come and go under load share so many names, so that a name is used again.
+/// The number of names for topics that are created and deleted under load. It is small, so that names are reused.
 const NAMES: u64 = 6;
 const ADMIN_PAUSE: Duration = Duration::from_millis(10);
 
-/// Follows every partition and commits how far it has come.
+/// Consumes every partition and commits its position.
 pub fn consume(target: Target<'_>, seed: u64) {
     target.history.report_wrong(try_consume(target, &mut Random::new(seed)));
 }
 
-/// Makes and deletes topics and asks for producer ids.
+/// Creates and deletes topics, and requests producer ids.
 pub fn administer(target: Target<'_>, seed: u64) {
     target.history.report_wrong(try_administer(target, &mut Random::new(seed)));
 }
@@ -69,7 +69,7 @@ fn see(history: &History, at: usize, place: &Place, fetched: &Fetched<'_>) {
     }
 }
 
-/// Retention has passed a slow consumer; in any other case the log went back under it.
+/// Handles an offset out of range: either retention overtook a slow consumer, or the log was truncated.
 fn overtaken(connection: &mut Connection, target: Target<'_>, at: usize) -> Result<(), WireError> {
     let place = &target.places[at];
     let start = requests::edge(connection, place, Edge::Start)?;
@@ -105,7 +105,7 @@ fn try_administer(target: Target<'_>, random: &mut Random) -> Result<(), WireErr
             Some(TopicState::Gone) | None => false,
             Some(TopicState::Unknown) => random.chance(50),
         };
-        // Whatever is asked now may happen, answered or not.
+        // The request may take effect even if no response arrives.
         target.history.note_topic(&name, TopicState::Unknown);
         let (code, done) = match deletes {
             true => (requests::delete_topic(&mut connection, &name)?, TopicState::Gone),

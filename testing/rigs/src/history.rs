@@ -1,5 +1,5 @@
-//! What a life's clients know: what they sent, what was acknowledged and where, what a consumer has seen. The fault does not
-//! touch it; [`check`](crate::check) holds the log against it.
+//! The clients' history for one life: what they sent, what was acknowledged at which offset, and what a consumer saw.
+//! It survives faults, and [`check`](crate::check) compares the log with it.
 
 use crate::check::Violation;
 use crate::wire::WireError;
@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// An acknowledged batch: `count` records of `producer` from sequence `first` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acked {
-    /// Where the first record lies; `None` when the broker only said that it had the batch already.
+    /// The offset of the first record, or `None` if the broker only reported a duplicate.
     pub offset: Option<i64>,
     /// The producer.
     pub producer: u32,
@@ -23,37 +23,37 @@ pub struct Acked {
 /// A batch as a consumer saw it, by its base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// The offset behind it.
+    /// The offset after the batch.
     pub next: i64,
     /// Its checksum, which covers its records, producer and sequence.
     pub crc: u32,
 }
 
-/// One partition's part.
+/// The history of one partition.
 #[derive(Clone, Debug, Default)]
 pub struct PlaceHistory {
-    /// For each producer the sequence behind the last that was sent.
+    /// For each producer, the sequence after the last one sent.
     pub sent: BTreeMap<u32, u64>,
     /// Every acknowledged batch.
     pub acked: Vec<Acked>,
     /// How many of `acked` were found again after a fault.
     pub checked: usize,
-    /// Acknowledged by a node that had no power any more; see [`History::goes_dark`].
+    /// Batches acknowledged after a power cut; see [`History::goes_dark`].
     pub late: Vec<Acked>,
     /// Batches that a consumer saw.
     pub seen: BTreeMap<i64, Seen>,
-    /// The offset behind the last of them.
+    /// The offset after the last of them.
     pub seen_end: i64,
-    /// The highest offset that was asked to be committed.
+    /// The highest offset sent in a commit request.
     pub commit_asked: i64,
     /// The highest offset whose commit was acknowledged.
     pub committed: i64,
 }
 
-/// The topics that come and go under load, by name.
+/// The state of a topic that is created and deleted under load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicState {
-    /// Its creation or deletion was asked for and not answered: it may be there or not.
+    /// A request to create or delete it got no response, so it may or may not exist.
     Unknown,
     /// Its creation was acknowledged.
     Made,
@@ -61,10 +61,10 @@ pub enum TopicState {
     Gone,
 }
 
-/// See the module.
+/// The history of one life, shared by all clients.
 #[derive(Debug)]
 pub struct History {
-    /// Tells this life's values from those of any other.
+    /// Distinguishes this life's record values from those of other lives.
     pub salt: u64,
     places: Vec<Mutex<PlaceHistory>>,
     shared: Mutex<Shared>,
@@ -79,16 +79,16 @@ struct Shared {
 }
 
 impl History {
-    /// Of a life with so many places.
+    /// An empty history for `places` partitions.
     pub fn new(salt: u64, places: usize) -> History {
         let places = (0..places).map(|_| Mutex::default()).collect();
         History { salt, places, shared: Mutex::default(), is_dark: AtomicBool::new(false) }
     }
 
-    /// Power is about to be cut. A machine without power answers nobody, but the process under test lives on for a moment,
-    /// and a file system that is being shut down may still call a flush done: XFS of Linux 6.18 let 41 of 20,000 calls of
-    /// fdatasync succeed that way in 250 cuts of a program of thirty lines. So clients that have received an
-    /// answer ask afterwards whether it was dark, and take it for one that never came.
+    /// Marks the start of a power cut. A real machine would stop responding, but the process under test keeps running
+    /// briefly, and a file system that is shutting down may still report a flush as successful: XFS on Linux 6.18 did
+    /// so for 41 of 20,000 fdatasync calls in 250 cuts of a thirty-line test program. Clients therefore check this flag
+    /// after each response, and treat the response as never received if it is set.
     pub fn goes_dark(&self) {
         self.is_dark.store(true, Ordering::SeqCst);
     }
@@ -98,24 +98,24 @@ impl History {
         self.is_dark.store(false, Ordering::SeqCst);
     }
 
-    /// Whether an answer that has just been received counts for nothing.
+    /// Whether the power is cut, so that a response that has just arrived must be disregarded.
     pub fn is_dark(&self) -> bool {
         self.is_dark.load(Ordering::SeqCst)
     }
 
-    /// One partition's part.
+    /// Locks the history of one partition.
     pub fn place(&self, place: usize) -> MutexGuard<'_, PlaceHistory> {
         self.places[place].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A producer id was handed out, which happens once in a life.
+    /// Records an allocated producer id. Each id may be allocated only once per life.
     pub fn handed_out(&self, producer_id: i64) {
         if !self.is_dark() && !self.shared().producer_ids.insert(producer_id) {
             self.report(Violation::IdTwice { producer_id });
         }
     }
 
-    /// Something that a client saw and must not have seen.
+    /// Records a violation that a client observed.
     pub fn report(&self, violation: Violation) {
         self.shared().violations.push(violation);
     }
@@ -134,12 +134,12 @@ impl History {
         std::mem::take(&mut self.shared().violations)
     }
 
-    /// What is known of a topic now.
+    /// Records a topic's current state.
     pub fn note_topic(&self, name: &str, state: TopicState) {
         self.shared().topics.insert(name.to_owned(), state);
     }
 
-    /// Every topic that came or went under load.
+    /// Every topic that was created or deleted under load.
     pub fn topics(&self) -> BTreeMap<String, TopicState> {
         self.shared().topics.clone()
     }

@@ -1,16 +1,16 @@
-//! Faults that are real: the binary `ringlog` under load on a real file system, killed with SIGKILL or cut off from its
-//! disk, started again, and read back from the beginning.
+//! Real fault injection: runs the `ringlog` binary under load on a real file system, kills it with SIGKILL or cuts off
+//! its disk, restarts it, and reads everything back.
 //!
 //! ```text
-//!  producers, consumer ──► ringlog ──► folder, or ext4 / xfs on a loop device
+//!  producers, consumer ──► ringlog ──► directory, or ext4 / xfs on a loop device
 //!        │ what was sent, acknowledged, seen, committed      ▲ SIGKILL, FS_IOC_SHUTDOWN
 //!        ▼                                                   │
 //!     history ──► check ◄── everything read back after the restart
 //! ```
 //!
-//! A run is a series of lives; a life is one data folder that goes through a few dozen faults and is then thrown away, so
-//! that reading all of it stays quick. What a seed repeats here is the plan only: the kernel decides what a fault meets.
-//! Runs that a seed repeats exactly are the simulator's, in `sim`.
+//! A run is a series of lives. A life is one data directory that goes through a few dozen faults and is then discarded,
+//! so that reading it back stays fast. A seed reproduces only the plan: the kernel's timing decides what a fault
+//! interrupts. For exactly reproducible runs, use the simulator in `sim`.
 //!
 //! [`process`], [`node`] and [`ports`] are also the broker launcher of `node`'s tests and of `bench`.
 

@@ -1,4 +1,4 @@
-//! One data folder from its first start to its last check: turns of start, look, load and fault.
+//! The life of one data directory: repeated rounds of start, check, load and fault.
 
 use crate::check::Violation;
 use crate::consumer::{self, GROUP};
@@ -21,57 +21,57 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 const PRODUCERS: u32 = 5;
-/// Faults of each kind in a hundred; the rest meet a node under load.
+/// The percentage of faults of each kind. The rest hit a node under load.
 const AT_START_PERCENT: u64 = 20;
 const IN_STOP_PERCENT: u64 = 15;
 /// The longest load before most faults.
 const SHORT_MS_MAX: u64 = 250;
-/// So many loads in a hundred last longer and go to the logs that retention shortens: only a log that was written fast for
-/// a while gets its old files back and its next one ahead.
+/// The percentage of loads that run longer and target the logs with retention. Only sustained writes make a log recycle
+/// its old segment files and prepare the next one in advance.
 const LONG_PERCENT: u64 = 12;
 const LONG_MS_MIN: u64 = 700;
 const LONG_MS_MAX: u64 = 1_500;
-/// A clean stop takes about as long.
+/// Roughly the duration of a clean shutdown.
 const STOP_US_MAX: u64 = 40_000;
-/// How long a node goes on without its disk before its process ends too.
+/// The longest that a node keeps running without its disk before it is killed.
 const DARK_US_MAX: u64 = 20_000;
 
 /// What happens to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// SIGKILL, in a folder of an existing file system.
+    /// SIGKILL, with the data in a directory of an existing file system.
     Kill,
     /// A power cut, then SIGKILL, on a file system of the rig's own.
     PowerCut(FileSystem),
 }
 
-/// What a fault met.
+/// What the node was doing when the fault hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
-    /// A start, recovery included.
+    /// Starting, including recovery.
     Start,
-    /// A node under load.
+    /// Serving load.
     Load,
-    /// A clean stop under load.
+    /// Shutting down cleanly under load.
     Stop,
 }
 
-/// What a life needs.
+/// The configuration of a life.
 #[derive(Clone, Debug)]
 pub struct LifeOptions {
     /// Which faults.
     pub fault: Fault,
-    /// Where data folders and disks are made.
+    /// The parent directory of data directories and disk images.
     pub folder: PathBuf,
     /// How nodes are started; driver and cores differ from start to start unless `io` is fixed.
     pub node: NodeOptions,
     /// The value of `--io`, if it is not to change.
     pub io: Option<&'static str>,
-    /// Where a copy of the data goes when something is wrong with it.
+    /// Where to keep a copy of the data after a violation.
     pub keep: Option<PathBuf>,
 }
 
-/// Why a rig cannot go on. What the node does wrong is no such error but a violation.
+/// A failure of the rig itself. Incorrect behaviour of the node is a violation instead.
 #[derive(Debug, thiserror::Error)]
 pub enum LifeError {
     /// The disk.
@@ -80,15 +80,15 @@ pub enum LifeError {
     /// The process.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The folder.
+    /// A directory could not be created.
     #[error("a folder in {path}: {error}")]
     Folder {
-        /// In which.
+        /// The parent directory.
         path: PathBuf,
-        /// The system's answer.
+        /// The OS error.
         error: io::Error,
     },
-    /// The topics.
+    /// The topics could not be created.
     #[error("making the topics: {0}")]
     Topics(#[from] WireError),
 }
@@ -98,7 +98,7 @@ enum Ground {
     Disk(Disk),
 }
 
-/// See the module. Call [`Life::turn`] for each fault, then [`Life::finish`].
+/// One data directory and its history. Call [`Life::turn`] for each fault, then [`Life::finish`].
 pub struct Life {
     options: LifeOptions,
     ground: Ground,
@@ -107,14 +107,14 @@ pub struct Life {
     history: History,
     producers: Vec<Producer>,
     has_topics: bool,
-    /// The last start that came to its end.
+    /// The duration of the last completed start.
     start: Duration,
-    /// The end of the log of the node that met the last fault.
+    /// The log tail of the node that the last fault hit.
     last_words: String,
 }
 
 impl Life {
-    /// A new, empty folder or disk.
+    /// Starts a life with an empty directory or disk.
     pub fn begin(options: &LifeOptions, seed: u64) -> Result<Life, LifeError> {
         let folder = || {
             let prefix = format!("{NAME}{}-", std::process::id());
@@ -141,8 +141,8 @@ impl Life {
         })
     }
 
-    /// One fault, and what the start before it showed of the faults before it. With a violation in that, this life is over
-    /// and no fault happened.
+    /// Starts the node, checks the effects of earlier faults, then injects one more. If the check finds a violation,
+    /// the life ends and no fault is injected.
     pub fn turn(&mut self) -> Result<(Look, Option<Moment>), LifeError> {
         if self.has_topics && self.random.chance(AT_START_PERCENT) {
             self.strike_a_start()?;
@@ -159,7 +159,7 @@ impl Life {
         Ok((look, Some(moment)))
     }
 
-    /// The last look.
+    /// Runs the final check.
     pub fn finish(mut self) -> Result<Look, LifeError> {
         Ok(match self.start_and_look()? {
             Ok((_, _, look)) => look,
@@ -174,7 +174,7 @@ impl Life {
         }
     }
 
-    /// A start that meets its fault before it may be done.
+    /// Injects a fault while the node may still be starting.
     fn strike_a_start(&mut self) -> Result<(), LifeError> {
         let mut node = self.spawn()?;
         let most = (self.start.as_micros() as u64 * 5 / 4).max(1000);
@@ -202,7 +202,7 @@ impl Life {
         Ok(Ok((node, address, look)))
     }
 
-    /// What helps to find out how it came: the logs before and after the fault, and a copy of the data as recovery left it.
+    /// Collects evidence for debugging: the logs before and after the fault, and a copy of the recovered data.
     fn evidence(&self, node: &Node) -> String {
         let mut evidence = format!("before the fault:\n{}after it:\n{}", self.last_words, node.log());
         if let Some(keep) = &self.options.keep {
@@ -282,7 +282,7 @@ impl Life {
     }
 }
 
-/// The fault itself. After a power cut the process lives on for a moment, as a process in a dying machine does.
+/// Injects the fault. After a power cut, the process keeps running briefly, as on a failing machine.
 fn strike(ground: &Ground, node: &mut Node, history: &History, dark_us: u64) -> Result<(), DiskError> {
     if let Ground::Disk(disk) = ground {
         history.goes_dark();
@@ -307,7 +307,7 @@ fn make_topics(address: SocketAddr, durability: &str) -> Result<(), WireError> {
     Ok(())
 }
 
-/// Whether this machine can have such faults; if not, the reason.
+/// The reason why this machine cannot inject `fault`, or `None` if it can.
 pub fn missing(fault: Fault, folder: &Path) -> Option<String> {
     match fault {
         Fault::PowerCut(file_system) => file_system.missing(),

@@ -1,5 +1,4 @@
-//! The process under test: the binary `ringlog`, found, configured, started and waited for. The tests of `node` and
-//! `bench` use this too.
+//! Finds, configures, starts and waits for the `ringlog` binary. The tests of `node` and `bench` use this too.
 
 use crate::process::Process;
 use crate::sys;
@@ -16,7 +15,7 @@ use std::time::{Duration, Instant};
 pub const START_MAX: Duration = Duration::from_secs(30);
 /// Lines of its log that a report shows.
 const LOG_LINES_MAX: usize = 200;
-/// Names the binary, where it does not lie beside the rig's own.
+/// The environment variable with the binary's path, for when it is not next to the rig's own.
 pub const BINARY_VARIABLE: &str = "RINGLOG_BIN";
 
 /// How a node is started.
@@ -45,18 +44,18 @@ pub struct Node {
     log: Arc<Mutex<VecDeque<String>>>,
 }
 
-/// Why a node does not serve.
+/// Why a node is not serving.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// It cannot be started at all: the rig's own trouble.
+    /// The binary could not be run, which is a problem of the rig.
     #[error("{binary}: {error}; build it with `cargo build -p node`, or name another with {BINARY_VARIABLE}")]
     Spawn {
         /// The binary.
         binary: PathBuf,
-        /// The system's answer.
+        /// The OS error.
         error: std::io::Error,
     },
-    /// It ended, or did not get ready.
+    /// The process exited, or did not become ready.
     #[error("{what}; its log ends with:\n{log}")]
     NotReady {
         /// What happened.
@@ -66,8 +65,8 @@ pub enum NodeError {
     },
 }
 
-/// The binary that `BINARY_VARIABLE` names, or the one in the folder of this program or the one above it, where cargo
-/// puts the binaries of a profile.
+/// The binary that `BINARY_VARIABLE` names, or else the one in this program's directory or its parent, where cargo puts
+/// a profile's binaries.
 pub fn find_binary() -> Option<PathBuf> {
     if let Some(named) = std::env::var_os(BINARY_VARIABLE) {
         return Some(named.into());
@@ -92,7 +91,7 @@ pub fn cluster_properties(id: usize, brokers: &[SocketAddr], controllers: &[Sock
 }
 
 impl Node {
-    /// Starts the process with `data` as its folder and does not wait for it.
+    /// Starts the process with `data` as its data directory, and does not wait for it.
     pub fn spawn(options: &NodeOptions, data: &Path) -> Result<Node, NodeError> {
         let mut command = Command::new(&options.binary);
         skips::isolate(&mut command);

@@ -1,4 +1,4 @@
-//! The topics that a life has, and their partitions as one numbered list of places.
+//! The topics of a life, and their partitions as one numbered list. An entry in that list is called a place.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ pub struct Place {
     pub topic: &'static str,
     /// Its index.
     pub partition: i32,
-    /// What retention leaves at least, in bytes; `None` where everything is kept.
+    /// The minimum bytes that retention keeps, or `None` if nothing is deleted.
     pub retained_bytes: Option<u64>,
 }
 
@@ -28,16 +28,16 @@ pub struct Topic {
     pub partitions: i32,
     /// Configuration keys and values, besides durability.
     pub configs: &'static [(&'static str, &'static str)],
-    /// What retention leaves at least, in bytes.
+    /// The minimum bytes that retention keeps.
     pub retained_bytes: Option<u64>,
 }
 
 /// Kafka's smallest segment.
 const SEGMENT_BYTES: &str = "1048576";
-/// The records are as old as their timestamps, which are no part of this.
+/// Disables time-based retention, because the records' timestamps are arbitrary.
 const EVER: (&str, &str) = ("retention.ms", "-1");
 
-/// Growing logs of one segment, logs that roll all the time, and logs that retention shortens and whose files come back.
+/// Logs with one growing segment, logs that roll constantly, and logs whose segments are deleted and recycled.
 pub const TOPICS: &[Topic] = &[
     Topic { name: "growing", partitions: 4, configs: &[EVER], retained_bytes: None },
     Topic { name: "rolling", partitions: 3, configs: &[EVER, ("segment.bytes", SEGMENT_BYTES)], retained_bytes: None },

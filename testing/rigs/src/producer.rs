@@ -1,7 +1,8 @@
-//! One producer, plain or idempotent, that lives through many faults: several requests in flight, several batches a request.
+//! A plain or idempotent producer that outlives many faults, with several requests in flight and several batches per
+//! request.
 //!
-//! An idempotent producer sends whatever was not acknowledged again, in order and with the same sequences, as Kafka's
-//! clients do. A plain one never sends anything twice, so that a value that is there twice is the broker's doing.
+//! An idempotent producer retries unacknowledged batches in order and with the same sequences, as Kafka's clients do. A
+//! plain producer never retries, so any duplicate is the broker's fault.
 
 use crate::check::Violation;
 use crate::history::{Acked, History};
@@ -20,11 +21,11 @@ use std::time::Duration;
 
 /// Kafka's brokers remember the last five batches of a producer and partition, so no more may be unacknowledged.
 const IN_FLIGHT_MAX: usize = 5;
-/// What one producer sends between two faults, so that reading everything back stays quick.
+/// The most that one producer sends between two faults, so that reading everything back stays fast.
 const BYTES_MAX: usize = 3 << 20;
-/// The same of a long load, most of which retention takes again.
+/// The same limit for a long load, most of which retention deletes.
 const LONG_BYTES_MAX: usize = 24 << 20;
-/// Requests of a long load, in a hundred, that go to the logs that retention shortens, and to nothing else.
+/// The percentage of a long load's requests that go only to the logs with retention.
 const RETAINED_PERCENT: u64 = 96;
 const RECORDS_MAX: u64 = 20;
 const ENTRIES_MAX: u64 = 3;
@@ -32,11 +33,11 @@ const ENTRIES_MAX: u64 = 3;
 const BACK_OFF: Duration = Duration::from_millis(3);
 const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 
-/// See the module.
+/// The state of one producer, which is kept across faults.
 #[derive(Debug)]
 pub struct Producer {
     number: u32,
-    /// Present in an idempotent producer once it has asked.
+    /// The producer id and epoch, once an idempotent producer has obtained them.
     id: Option<(i64, i16)>,
     is_idempotent: bool,
     random: Random,
@@ -46,7 +47,7 @@ pub struct Producer {
     pending: VecDeque<Request>,
 }
 
-/// A request, as long as any of its batches is unacknowledged.
+/// A request that still has unacknowledged batches.
 #[derive(Clone, Debug)]
 struct Request {
     batches: Vec<Batch>,
@@ -66,16 +67,16 @@ pub struct Target<'a> {
     pub address: SocketAddr,
     /// The partitions.
     pub places: &'a [Place],
-    /// Where everything is noted.
+    /// Where the clients record their history.
     pub history: &'a History,
     /// Set when the fault has happened.
     pub stop: &'a AtomicBool,
-    /// Much is written to few logs.
+    /// Whether this is a long load, which writes heavily to a few logs.
     pub is_long: bool,
 }
 
 impl Producer {
-    /// Number `number` of its life; even ones are idempotent.
+    /// Creates producer `number` of a life. Even-numbered producers are idempotent.
     pub fn new(number: u32, places: usize, seed: u64) -> Producer {
         Producer {
             number,
@@ -92,7 +93,8 @@ impl Producer {
         number.is_multiple_of(2)
     }
 
-    /// Produces until the connection breaks or `stop` is set. Whatever breaks is a fault's doing; wrong answers are reported.
+    /// Produces until the connection breaks or `stop` is set. Connection errors are expected; wrong responses are
+    /// reported.
     pub fn run(&mut self, target: Target<'_>) {
         let pause = match self.random.below(3) {
             _ if target.is_long => None,
@@ -106,7 +108,7 @@ impl Producer {
         target.history.report_wrong(result);
     }
 
-    /// A new request for up to three places, in rising order.
+    /// Builds a request for up to three partitions, in ascending order.
     fn make(&mut self, target: Target<'_>) -> Request {
         let Target { places, history, .. } = target;
         let only_retained = target.is_long && self.random.chance(RETAINED_PERCENT);
@@ -120,7 +122,7 @@ impl Producer {
         let batches = chosen.into_iter().map(|place| {
             let (first, count) = (self.next[place], 1 + self.random.below(RECORDS_MAX) as u32);
             self.next[place] += u64::from(count);
-            // Noted before anything is sent: a record is no phantom from here on.
+            // Record this before sending, so that the check never takes these records for phantoms.
             history.place(place).sent.insert(self.number, self.next[place]);
             Batch { place, first, count }
         });
@@ -140,12 +142,12 @@ impl Producer {
     }
 }
 
-/// One connection's share of a producer's life.
+/// A producer's state for one connection.
 struct Session<'a> {
     producer: &'a mut Producer,
     target: Target<'a>,
     in_flight: VecDeque<(InFlight, Request)>,
-    /// Answered with an error, oldest first; nothing is sent again before all that was sent after it is answered too.
+    /// Requests that got an error, oldest first. They are retried only once all later requests have their responses.
     refused: VecDeque<Request>,
 }
 
@@ -162,7 +164,7 @@ impl Session<'_> {
             if self.is_backing_off() || self.in_flight.len() == IN_FLIGHT_MAX || bytes > bytes_max {
                 self.wait(&mut connection)?;
             } else if let Err(error) = self.send(&mut connection, &mut bytes) {
-                // What was answered before the connection broke was acknowledged all the same.
+                // Responses that arrived before the connection broke still count as acknowledgements.
                 while !self.in_flight.is_empty() {
                     self.wait(&mut connection)?;
                 }
@@ -193,7 +195,7 @@ impl Session<'_> {
         match requests::produce(connection, acks, &entries) {
             Ok(asked) => self.in_flight.push_back((asked, request)),
             Err(error) => {
-                // It may have arrived all the same, behind everything that is in flight.
+                // The request may have arrived anyway, after all those in flight.
                 self.producer.pending.push_front(request);
                 return Err(error);
             }
@@ -201,7 +203,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Takes one answer, or rests when there is none to come.
+    /// Receives one response, or sleeps if no request is in flight.
     fn wait(&mut self, connection: &mut Connection) -> Result<(), WireError> {
         let Some(&(asked, _)) = self.in_flight.front() else {
             if self.producer.is_idempotent {
@@ -260,14 +262,14 @@ impl Session<'_> {
         false
     }
 
-    /// Everything unacknowledged is to be sent again, in the order in which it was made.
+    /// Queues all unacknowledged requests for retry, in their original order.
     fn send_again(&mut self) {
         while let Some(request) = self.refused.pop_back() {
             self.producer.pending.push_front(request);
         }
     }
 
-    /// The connection is gone; what is unacknowledged stays with an idempotent producer.
+    /// Handles a closed connection. An idempotent producer keeps its unacknowledged requests.
     fn end(&mut self) {
         if !self.producer.is_idempotent {
             self.producer.pending.clear();

@@ -17,24 +17,24 @@ const FETCH_BYTES_MAX: i32 = 8 << 20;
 /// The longest wait of a fetch that asks for what is there already.
 const FETCH_WAIT_MS: i32 = 100;
 
-/// What one look at a node showed.
+/// The result of checking a node once.
 #[derive(Debug, Default)]
 pub struct Look {
-    /// Everything that is wrong.
+    /// The violations found.
     pub violations: Vec<Violation>,
-    /// What helps to find out how that came.
+    /// Evidence for debugging the violations.
     pub evidence: String,
     /// Acknowledged records that were found after a fault for the first time.
     pub newly_checked: u64,
     /// Records read.
     pub read: u64,
-    /// Partitions whose beginning was gone by retention.
+    /// The number of partitions whose first records retention has deleted.
     pub shortened: u64,
-    /// Records that were acknowledged after the power was cut, and are gone as they may be.
+    /// Missing records that were acknowledged after a power cut, which is allowed.
     pub late_and_gone: u64,
 }
 
-/// Reads every partition from its beginning and holds it against the history; commits and topics too.
+/// Reads every partition from its start, and checks the records, committed offsets and topics against the history.
 pub fn look(address: SocketAddr, places: &[Place], history: &History) -> Look {
     let mut look = Look { violations: history.take_reports(), ..Look::default() };
     if let Err(error) = try_look(address, places, history, &mut look) {
@@ -57,7 +57,7 @@ fn try_look(address: SocketAddr, places: &[Place], history: &History, look: &mut
         let is_kept = |acked: &&Acked| acked.offset.is_none_or(|offset| offset >= found.start);
         let new = known.acked[known.checked..].iter().filter(is_kept);
         look.newly_checked += new.map(|acked| u64::from(acked.count)).sum::<u64>();
-        // What retention has taken is not compared again.
+        // Batches that retention has deleted are not compared again.
         known.seen = known.seen.split_off(&found.start);
         known.acked.retain(|acked| is_kept(&acked));
         known.checked = known.acked.len();
@@ -75,7 +75,7 @@ fn try_look(address: SocketAddr, places: &[Place], history: &History, look: &mut
 
 /// One partition from its first offset to its high watermark.
 fn read(connection: &mut Connection, place: &Place, salt: u64) -> Result<Found, WireError> {
-    // Retention may go on while we read; what it takes meanwhile is not missed if the end was asked for first.
+    // Retention may run during the read. Query the end offset first, so that its deletions are not taken for losses.
     let end = requests::edge(connection, place, Edge::End)?;
     let start = requests::edge(connection, place, Edge::Start)?;
     let mut found = Found { start, end, ..Found::default() };
@@ -92,18 +92,18 @@ fn read(connection: &mut Connection, place: &Place, salt: u64) -> Result<Found, 
         }
         expect_ok(&format!("Fetch of {place} at {next}"), code)?;
     }
-    // Recovery may have found records behind the last acknowledged one; they are read with the others.
+    // Recovery may have kept records after the last acknowledged one. They are read with the others.
     found.end = found.end.max(next);
     Ok(found)
 }
 
-/// Adds whole batches; the offset behind the last of them.
+/// Adds the complete batches to `found`, and returns the offset after the last one.
 fn take(found: &mut Found, records: &[u8], salt: u64) -> Option<i64> {
     let mut next = None;
     for batch in iter_batches(records).map_while(Result::ok) {
         found.batches.push((batch.base_offset(), batch.next_offset(), batch.crc()));
         found.bytes += batch.size_bytes() as u64;
-        // A batch that cannot be read is one record that nobody sent.
+        // An unreadable batch counts as one phantom record.
         match identities(&batch, salt) {
             Ok(records) => found.records.extend(records),
             Err(_) => found.records.push((batch.base_offset(), None)),
@@ -136,7 +136,7 @@ fn committed(connection: &mut Connection, place: &Place) -> Result<i64, WireErro
     }
 }
 
-/// Topics whose making or deletion was acknowledged and did not last.
+/// Reports the topics whose acknowledged creation or deletion was lost.
 fn wrong_topics(there: &[String], history: &History) -> Vec<Violation> {
     let wrong = |(name, state): (String, TopicState)| {
         let what = match (state, there.contains(&name)) {

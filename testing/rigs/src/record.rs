@@ -1,5 +1,5 @@
-//! Values that say who they are: every byte follows from the producer, the partition, the sequence and the life, so that a
-//! value read back proves itself, or proves that nobody sent it.
+//! Self-validating record values. Every byte is derived from the producer, the partition, the sequence and the life's
+//! salt, so a value that is read back shows whether a producer sent it.
 //!
 //! ```text
 //!  0          4        8          16
@@ -12,7 +12,8 @@
 use crate::random::Random;
 
 const HEADER_LEN: usize = 16;
-/// One in so many values is large: its batch is received straight into the log, which starts at 32 KiB.
+/// One in this many values is large, so that its batch reaches the 32 KiB from which it is received directly into the
+/// log.
 const LARGE_ONE_IN: u64 = 48;
 const LARGE_MIN: u64 = 36_000;
 const LARGE_SPREAD: u64 = 100_000;
@@ -23,7 +24,7 @@ const SMALL_SPREAD: u64 = 400;
 pub struct Identity {
     /// The producer's number within its life.
     pub producer: u32,
-    /// The partition, as its place in [`places`](crate::places).
+    /// The partition, as its index in [`places`](crate::places).
     pub place: u32,
     /// Counts this producer's records in this partition, from 0.
     pub sequence: u64,
@@ -44,7 +45,7 @@ pub fn value(salt: u64, identity: Identity) -> Vec<u8> {
     bytes
 }
 
-/// Who sent `bytes`; `None` when no producer of this life did.
+/// The identity in `bytes`, or `None` if no producer of this life sent them.
 pub fn identify(salt: u64, bytes: &[u8]) -> Option<Identity> {
     let producer = u32::from_be_bytes(*bytes.first_chunk()?);
     let place = u32::from_be_bytes(*bytes.get(4..)?.first_chunk()?);

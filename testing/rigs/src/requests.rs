@@ -1,5 +1,5 @@
-//! The requests that the rigs make, each as one function: what goes in, what comes out. Errors that a fault may cause are
-//! values; those that nothing excuses are [`WireError::Refused`].
+//! One function for each request that the rigs send. Errors that a fault can cause are returned as values. Any other
+//! error code is [`WireError::Refused`].
 
 use crate::places::Place;
 use crate::wire::{Connection, WireError};
@@ -11,7 +11,7 @@ const PRODUCE_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 11;
 const TIMEOUT_MS: i32 = 20_000;
 
-/// Timestamps that ListOffsets understands as places.
+/// The special timestamps of ListOffsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Edge {
     /// The log's first offset.
@@ -29,13 +29,13 @@ pub struct ProduceEntry<'a> {
     pub batch: &'a [u8],
 }
 
-/// Sends a Produce request with these batches, at most one a place, places in rising order.
+/// Sends a Produce request. There must be at most one batch per partition, in ascending order.
 pub fn produce(to: &mut Connection, acks: i16, entries: &[ProduceEntry<'_>]) -> Result<InFlight, WireError> {
     let request = requests::produce_many(entries.iter().map(|it| (it.place.topic, it.place.partition, it.batch)));
     to.send(PRODUCE_VERSION, &produce::ProduceRequest { acks, timeout_ms: TIMEOUT_MS, ..request })
 }
 
-/// What became of one batch.
+/// The result of producing one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Produced {
     /// The partition's topic.
@@ -48,7 +48,7 @@ pub struct Produced {
     pub offset: i64,
 }
 
-/// What became of each batch of a Produce request.
+/// Receives the response to a Produce request, with one result per batch.
 pub fn produced(from: &mut Connection, asked: InFlight) -> Result<Vec<Produced>, WireError> {
     let answer = from.receive::<produce::ProduceRequest<'_>>(asked)?;
     let mut all = Vec::new();
@@ -73,7 +73,7 @@ pub fn init_producer_id(on: &mut Connection) -> Result<(i64, i16), WireError> {
     Ok((response.producer_id, response.producer_epoch))
 }
 
-/// The error code of making one topic.
+/// Creates one topic, and returns the error code.
 pub fn create_topic(
     on: &mut Connection,
     name: &str,
@@ -88,7 +88,7 @@ pub fn create_topic(
     Ok(response.topics.first().map_or(NO_ENTRY, |topic| topic.error_code))
 }
 
-/// The error code of deleting one topic.
+/// Deletes one topic, and returns the error code.
 pub fn delete_topic(on: &mut Connection, name: &str) -> Result<i16, WireError> {
     let version = 5;
     let request = delete_topics::DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_topic(name) };
@@ -106,7 +106,7 @@ pub fn topics(on: &mut Connection) -> Result<Vec<String>, WireError> {
     Ok(response.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect())
 }
 
-/// Where a log begins or ends.
+/// The log start offset or the high watermark.
 pub fn edge(on: &mut Connection, place: &Place, edge: Edge) -> Result<i64, WireError> {
     let version = 5;
     let timestamp = if edge == Edge::Start { -2 } else { -1 };
@@ -118,16 +118,16 @@ pub fn edge(on: &mut Connection, place: &Place, edge: Edge) -> Result<i64, WireE
     Ok(offset)
 }
 
-/// One partition of a Fetch answer.
+/// One partition of a Fetch response.
 #[derive(Clone, Copy, Debug)]
 pub struct Fetched<'a> {
     /// Kafka's error code.
     pub code: i16,
-    /// Whole batches, and perhaps a cut one.
+    /// Complete batches, possibly followed by a partial one.
     pub records: &'a [u8],
 }
 
-/// Fetches from each place, in rising order, at its offset; `each` gets the position in `wanted` with what came.
+/// Fetches each partition, in ascending order, from its offset. Calls `each` with the index in `wanted` and the result.
 pub fn fetch(
     on: &mut Connection,
     wanted: &[(&Place, i64)],
@@ -153,7 +153,7 @@ pub fn fetch(
     expect_ok("Fetch", response.error_code)
 }
 
-/// The error code of asking for a group's coordinator, which makes the topic of offsets where there is none.
+/// Sends FindCoordinator, which creates `__consumer_offsets` if needed, and returns the error code.
 pub fn find_coordinator(on: &mut Connection, group: &str) -> Result<i16, WireError> {
     let version = 2;
     let request = find_coordinator::FindCoordinatorRequest { key: group.into(), ..Default::default() };
@@ -181,10 +181,10 @@ pub fn committed(on: &mut Connection, group: &str, place: &Place) -> Result<(i16
     }))
 }
 
-/// The code of an answer that leaves out what was asked.
+/// The error code used when a response omits the requested entry.
 const NO_ENTRY: i16 = ErrorCode::UnknownServerError.code();
 
-/// Everything but success is refused.
+/// Turns any error code other than success into an error.
 pub fn expect_ok(what: &str, code: i16) -> Result<(), WireError> {
     if code == 0 { Ok(()) } else { Err(WireError::Refused { what: what.to_owned(), code }) }
 }

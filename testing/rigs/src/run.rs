@@ -1,4 +1,4 @@
-//! A run: lives after each other until so many faults have happened.
+//! Runs lives one after another until the requested number of faults has been injected.
 
 use crate::disk;
 use crate::life::{Life, LifeError, LifeOptions};
@@ -7,27 +7,27 @@ use crate::read_back::Look;
 use crate::summary::Summary;
 use std::time::{Duration, Instant};
 
-/// Faults that one data folder goes through.
+/// The number of faults per data directory.
 const FAULTS_A_LIFE: u64 = 25;
-/// Violations of one look that are printed.
+/// The most violations that are printed per check.
 const PRINTED_MAX: usize = 3;
 
-/// What to do.
+/// The configuration of a run.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
-    /// Each life.
+    /// The configuration of each life.
     pub life: LifeOptions,
     /// How many faults.
     pub times: u64,
     /// Decides the plan: moments, sizes, drivers.
     pub seed: u64,
-    /// The run ends here at the latest, with the faults that it has.
+    /// The time limit, which ends the run even if faults remain.
     pub time_max: Duration,
     /// End with the first loss.
     pub until_loss: bool,
 }
 
-/// Goes through with it. `tell` gets a line for each violation and now and then one of progress.
+/// Performs the run. Calls `tell` with a line for each violation, and periodically with progress.
 pub fn run(options: &RunOptions, mut tell: impl FnMut(&str)) -> Result<Summary, LifeError> {
     disk::remove_leftovers(&options.life.folder)?;
     let begun = Instant::now();
@@ -45,7 +45,7 @@ pub fn run(options: &RunOptions, mut tell: impl FnMut(&str)) -> Result<Summary, 
     Ok(summary)
 }
 
-/// One life. It ends early with its first violation: everything after that would only repeat it.
+/// Runs one life. It ends at the first violation, which later checks would only repeat.
 fn live(
     options: &LifeOptions,
     seed: u64,
@@ -67,7 +67,7 @@ fn live(
     Ok(())
 }
 
-/// True when something was wrong.
+/// Reports the result of a check. Returns true if it found a violation.
 fn judge(look: &Look, summary: &mut Summary, tell: &mut impl FnMut(&str)) -> bool {
     summary.add(look);
     let faults = summary.faults;

@@ -7,26 +7,26 @@ use crate::read_back::Look;
 use std::fmt;
 use std::time::Duration;
 
-/// See the module.
+/// The totals of a run.
 #[derive(Clone, Debug)]
 pub struct Summary {
     /// Which faults.
     pub fault: Fault,
-    /// How nodes were told to acknowledge.
+    /// The nodes' durability setting.
     pub durability: String,
     /// Faults that happened.
     pub faults: u64,
-    /// How many of them met a start.
+    /// The number of faults during startup.
     pub starts: u64,
-    /// How many met a clean stop.
+    /// The number of faults during a clean shutdown.
     pub stops: u64,
-    /// Partitions read whose beginning retention had taken.
+    /// The number of partitions read whose first records retention had deleted.
     pub shortened: u64,
-    /// Records acknowledged after the power was cut, which no client can have heard, and gone.
+    /// Missing records that were acknowledged after a power cut, when no real client could have received the response.
     pub late_and_gone: u64,
     /// Acknowledged records that were looked for after a fault, each counted once.
     pub checked: u64,
-    /// Records read, as often as they were.
+    /// Records read, counting every read.
     pub read: u64,
     /// Acknowledged, seen or committed, and gone.
     pub lost: u64,
@@ -36,14 +36,14 @@ pub struct Summary {
     pub reordered: u64,
     /// Never sent.
     pub phantom: u64,
-    /// A node that did not start, a refusal without a reason, and the like.
+    /// Other violations, such as a failed start or an unexpected error code.
     pub other: u64,
     /// How long it took.
     pub time: Duration,
 }
 
 impl Summary {
-    /// Of a run that begins.
+    /// An empty summary.
     pub fn new(fault: Fault, durability: &str) -> Summary {
         Summary {
             fault,
@@ -74,7 +74,7 @@ impl Summary {
         }
     }
 
-    /// Adds what a look showed.
+    /// Adds the result of a check.
     pub fn add(&mut self, look: &Look) {
         self.checked += look.newly_checked;
         self.read += look.read;

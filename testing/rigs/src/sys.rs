@@ -1,4 +1,4 @@
-//! The system calls that std has no name for.
+//! System calls that std does not wrap.
 
 pub use loopdisk::sys::{cut_power, is_root};
 use std::io;

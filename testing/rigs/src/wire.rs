@@ -6,22 +6,22 @@ use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// Longest that an answer may take while nothing is wrong.
+/// The response timeout in the absence of faults.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    /// The connection broke, which a fault does.
+    /// The connection broke, as is expected during a fault.
     #[error("the connection: {0}")]
     Broken(#[from] io::Error),
-    /// What came is not the answer: a violation whenever it comes.
+    /// The response is invalid, which is always a violation.
     #[error(transparent)]
     Answer(#[from] AnswerError),
-    /// A request of ours has no encoding.
+    /// The request could not be encoded.
     #[error("a request that cannot be written: {0}")]
     Request(#[from] EncodeError),
-    /// The broker says no where it has to say yes.
+    /// The broker returned an error for a request that must succeed.
     #[error("{what}: the broker answered error {code}")]
     Refused {
         /// What was asked.
@@ -32,7 +32,7 @@ pub enum WireError {
 }
 
 impl WireError {
-    /// True when no fault excuses it: an answer came, and it is no answer.
+    /// Whether this is a wrong response, which no fault can explain.
     pub fn is_wrong(&self) -> bool {
         match self {
             WireError::Broken(error) => error.kind() == io::ErrorKind::InvalidData,
@@ -42,7 +42,7 @@ impl WireError {
     }
 }
 
-/// See the module.
+/// A blocking connection to a broker.
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
@@ -65,7 +65,7 @@ impl Connection {
         Ok(Connection { stream, incoming: Incoming::default(), next: 0 })
     }
 
-    /// Sends a request without waiting for its answer. Answers come in the order of requests.
+    /// Sends a request without waiting for its response. Responses arrive in request order.
     pub fn send<Q: Api>(&mut self, version: i16, request: &Q) -> Result<InFlight, WireError> {
         let in_flight = InFlight { key: Q::KEY, version, correlation_id: self.next };
         let frame = in_flight.frame("rigs", |w| request.encode(w, version))?;
@@ -74,13 +74,13 @@ impl Connection {
         Ok(in_flight)
     }
 
-    /// Reads the answer to the oldest unanswered request.
+    /// Reads the response to the oldest request in flight.
     pub fn receive<Q: Api>(&mut self, request: InFlight) -> Result<Answer<Q>, WireError> {
         let frame = self.incoming.read(&mut self.stream)?;
         Ok(Answer::new(&request, frame)?)
     }
 
-    /// Sends a request and reads its answer.
+    /// Sends a request and reads its response.
     pub fn ask<Q: Api>(&mut self, version: i16, request: &Q) -> Result<Answer<Q>, WireError> {
         let in_flight = self.send(version, request)?;
         self.receive(in_flight)

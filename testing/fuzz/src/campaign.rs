@@ -1,5 +1,5 @@
-//! A run over a target: inputs are chosen, damaged, checked, and kept where they reached something new. A long run gives
-//! its targets turns of equal time, so that the cheap ones get more inputs.
+//! Fuzzes a target: picks inputs, mutates and checks them, and keeps those that add coverage. A long run gives each
+//! target equal time slices, so cheap targets get more inputs.
 
 use std::time::{Duration, Instant};
 
@@ -9,25 +9,25 @@ use crate::coverage::Coverage;
 use crate::mutate::{Rng, mutate};
 use crate::{Target, coverage};
 
-/// One target's turn in a long run.
+/// One target's time slice in a long run.
 const TURN: Duration = Duration::from_millis(500);
-/// Between two lines of a long run.
+/// The interval between progress reports in a long run.
 const REPORT: Duration = Duration::from_secs(60);
-/// Further damage to an input that was good, before another is chosen.
+/// How many more times an input is mutated before another is picked.
 const DESCENDANTS: usize = 8;
 
-/// What was seen of one target.
+/// The statistics of one target.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
-    /// Inputs.
+    /// The number of inputs run.
     pub executions: u64,
-    /// Time that they took, with all that is around them.
+    /// Their total time, including the fuzzer's overhead.
     pub time: Duration,
-    /// The largest part of its memory allowance that an input took.
+    /// The largest fraction of its memory limit that an input used.
     pub memory_share: f64,
     /// The most bytes that an input held.
     pub peak_bytes: usize,
-    /// The longest that an input took, in its best of several runs.
+    /// The time of the slowest input, taking its fastest of several runs.
     pub slowest: Duration,
 }
 
@@ -40,11 +40,11 @@ impl Tally {
     }
 }
 
-/// One target under way.
+/// The state of fuzzing one target.
 pub struct Campaign {
-    /// Which.
+    /// The target.
     pub target: &'static Target,
-    /// What was seen so far.
+    /// The statistics so far.
     pub tally: Tally,
     corpus: Corpus,
     coverage: Coverage,
@@ -54,14 +54,14 @@ pub struct Campaign {
 }
 
 impl Campaign {
-    /// Checks seeds, regressions and what earlier runs kept. Everything after follows from `seed` and those.
+    /// Checks the seeds, the regressions and the saved corpus. These and `seed` determine the rest of the run.
     pub fn begin(target: &'static Target, seed: u64, slower: u32) -> Result<Campaign, String> {
         let (corpus, kept) = Corpus::load(target);
         Campaign::begin_with(target, corpus, kept, seed, slower)
     }
 
-    /// Checks seeds, regressions and about `inputs` mutations, the same ones on every machine: neither the clock nor the corpus of
-    /// earlier runs has a say. A target that allows an input more time gets proportionally fewer.
+    /// Checks the seeds, the regressions and about `inputs` mutations. The run is the same on every machine, because it
+    /// uses neither the clock nor the saved corpus. A target with a higher time limit gets proportionally fewer inputs.
     pub fn run_fixed(target: &'static Target, seed: u64, inputs: u64) -> Result<Campaign, String> {
         let (corpus, _kept) = Corpus::load(target);
         let mut campaign = Campaign::begin_with(target, corpus, Vec::new(), seed, UNTIMED)?;
@@ -95,7 +95,7 @@ impl Campaign {
         Ok(campaign)
     }
 
-    /// Damages inputs for so long, or until so many were run.
+    /// Runs mutated inputs until `time` has passed or `executions` is reached.
     pub fn run_for(&mut self, time: Duration, executions: u64) -> Result<(), String> {
         let begin = Instant::now();
         let end = self.tally.executions.saturating_add(executions);
@@ -114,7 +114,7 @@ impl Campaign {
         Ok(())
     }
 
-    /// One line.
+    /// A one-line summary.
     #[must_use]
     pub fn summary(&self) -> String {
         let Tally { executions, time, memory_share, peak_bytes, slowest } = self.tally;
@@ -142,8 +142,8 @@ impl Campaign {
     }
 }
 
-/// All `targets` in turns, until so many inputs were run in all. Prints as it goes, and a table at the end. Findings do not
-/// stop the others; the target that has one stops.
+/// Fuzzes `targets` round-robin for `executions` inputs in total. Prints progress, and a table at the end. A finding
+/// stops only its own target.
 pub fn long_run(targets: &[&'static Target], seed: u64, slower: u32, executions: u64) -> Result<(), String> {
     println!("long run: {executions} inputs over {} targets, seed {seed}, {}", targets.len(), counters());
     let (begin, mut reported) = (Instant::now(), Instant::now());
@@ -176,7 +176,7 @@ pub fn long_run(targets: &[&'static Target], seed: u64, slower: u32, executions:
     if findings.is_empty() { Ok(()) } else { Err(findings.join("\n")) }
 }
 
-/// Whether a run can tell what is new.
+/// Whether the run has coverage feedback.
 #[must_use]
 pub fn counters() -> &'static str {
     if coverage::is_measured() { "guided by coverage" } else { "without coverage: built without its flags" }

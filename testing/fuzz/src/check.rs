@@ -1,4 +1,4 @@
-//! What every input is held to: no panic, bounded memory, bounded time.
+//! Checks each input for panics and against the memory and time limits.
 
 use std::panic::catch_unwind;
 use std::time::{Duration, Instant};
@@ -7,14 +7,14 @@ use crate::Target;
 use crate::coverage::Coverage;
 use crate::meter::{peak_bytes, thread_time};
 
-/// Longest that an input of up to [`TIMED_BYTES`] may take; longer inputs have so much for each such piece.
+/// The time limit for each [`TIMED_BYTES`] of an input.
 pub const INPUT_TIME_MAX: Duration = Duration::from_millis(10);
 /// See [`INPUT_TIME_MAX`].
 pub const TIMED_BYTES: usize = 64 * 1024;
-/// A slow input has to be slow every time, by this thread's own clock.
+/// An input counts as slow only if it is slow in this many runs, by the thread's CPU time.
 const SLOW_REPEATS: usize = 4;
 
-/// The value of `slower` with which no input is judged by its time.
+/// The value of `slower` that disables the time limit.
 pub const UNTIMED: u32 = u32::MAX;
 
 /// What one input cost.
@@ -22,23 +22,23 @@ pub const UNTIMED: u32 = u32::MAX;
 pub struct Cost {
     /// Bytes that were held at the peak.
     pub peak_bytes: usize,
-    /// The part of the allowance that this is.
+    /// The peak as a fraction of the memory limit.
     pub memory_share: f64,
-    /// How long it took; the best of several where it was long.
+    /// Its run time. For a slow input, the fastest of several runs.
     pub time: Duration,
-    /// It reached something that no input before it did.
+    /// Whether it added coverage.
     pub is_new: bool,
 }
 
-/// Longest that `len` bytes may take, where everything takes `slower` times as long as in an optimized build on a machine
-/// of its own.
+/// The time limit for `len` bytes, in an environment that is `slower` times slower than an optimized build on an idle
+/// machine.
 #[must_use]
 pub fn time_allowed(target: &Target, len: usize, slower: u32) -> Duration {
     target.time.unwrap_or(INPUT_TIME_MAX) * len.div_ceil(TIMED_BYTES).max(1) as u32 * slower
 }
 
-/// Feeds one input and holds it to its allowances; the error says which it broke. An input that takes longer than `noticed`
-/// is timed again, without what other programs took meanwhile. For `slower`, see [`time_allowed`].
+/// Runs one input, and fails if it panics or exceeds a limit. An input that takes longer than `noticed` is timed again
+/// by CPU time, which excludes other processes. For `slower`, see [`time_allowed`].
 pub fn check(
     target: &Target,
     input: &[u8],
@@ -69,7 +69,7 @@ pub fn check(
     Ok(Cost { peak_bytes: peak, memory_share: peak as f64 / allowed as f64, time, is_new })
 }
 
-/// The shortest of some runs, without what other programs took meanwhile.
+/// The lowest CPU time of several runs.
 fn best_of(target: &Target, input: &[u8], enough: Duration) -> Duration {
     let mut best = Duration::MAX;
     for _ in 0..SLOW_REPEATS {

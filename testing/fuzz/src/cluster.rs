@@ -1,4 +1,4 @@
-//! What the broker keeps in logs and snapshots: metadata, idempotent producers, groups and their offsets, subscriptions.
+//! Targets for the broker's logs and snapshots: metadata, idempotent producers, groups, offsets and subscriptions.
 
 use broker::BrokerSettings;
 use broker::config::resource::ResourceType;
@@ -17,8 +17,8 @@ use std::sync::{Arc, LazyLock};
 use crate::messages::sample;
 use crate::meter::unmeasured;
 
-/// Memory of a metadata image: the shortest record of a topic is 21 bytes, and a topic's settings and places in the
-/// image's maps take about a kilobyte.
+/// The memory limit of a metadata image per input byte. The shortest topic record is 21 bytes, and a topic's settings
+/// and map entries take about a kilobyte.
 pub const IMAGE_BYTES_PER_BYTE: usize = 128;
 
 /// Memory of a coordinator with the groups of one input.
@@ -26,7 +26,7 @@ pub const GROUPS_BYTES_MAX: usize = 8 << 20;
 
 static SETTINGS: LazyLock<Arc<BrokerSettings>> = LazyLock::new(Arc::default);
 
-/// Records of the metadata log, each behind its length: their image has a snapshot that says the same.
+/// Length-prefixed metadata records. A snapshot of their image must reproduce that image.
 pub fn metadata_log(mut data: &[u8]) {
     let mut replay = Replay::new(MetadataImage::new(Arc::clone(&SETTINGS)));
     while let Some(value) = part(&mut data) {
@@ -60,7 +60,7 @@ pub fn producer_snapshot(data: &[u8]) {
     unmeasured(|| assert_eq!(producers::decode(&producers::encode(&found)), Ok(found)));
 }
 
-/// Splits a length of two bytes and what it counts off the front, cut to what is there.
+/// Takes a field with a two-byte length prefix from `data`, truncated to the available bytes.
 fn part<'a>(data: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (length, rest) = data.split_first_chunk::<2>()?;
     let (part, rest) = rest.split_at(usize::from(u16::from_be_bytes(*length)).min(rest.len()));
@@ -68,7 +68,7 @@ fn part<'a>(data: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(part)
 }
 
-/// One record of `__consumer_offsets`: a key behind its length, then a value, none where it is empty.
+/// One record of `__consumer_offsets`: a length-prefixed key, then the value. An empty value is a tombstone.
 pub fn offset_record(mut data: &[u8]) {
     let Some(key) = part(&mut data) else { return };
     let value = Some(data).filter(|value| !value.is_empty());
@@ -83,8 +83,8 @@ pub fn offset_record(mut data: &[u8]) {
     }
 }
 
-/// A whole partition of `__consumer_offsets`: keys and values, each behind its length; a value of no bytes is none. Whoever
-/// joins one of its groups is answered.
+/// A whole partition of `__consumer_offsets`, as length-prefixed keys and values. An empty value is a tombstone. A
+/// request to join one of its groups must get a response.
 pub fn group_log(mut data: &[u8]) {
     let mut log = Vec::new();
     while let (Some(key), Some(value)) = (part(&mut data), part(&mut data)) {
@@ -107,7 +107,7 @@ pub fn subscription(data: &[u8]) {
     }
 }
 
-/// A configuration's key and value, a NUL between them: a topic's override and a line of the properties file.
+/// A config key and value, separated by NUL. Tried as a topic override and as a line of the properties file.
 pub fn config(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     let Some((key, value)) = text.split_once('\0') else { return };
@@ -126,7 +126,7 @@ pub fn config(data: &[u8]) {
 
 const ID: Uuid = Uuid([9; 16]);
 
-/// A short log of ours, and one that Kafka wrote.
+/// A short log written by Ringlog, and one written by Kafka.
 #[must_use]
 pub fn metadata_logs() -> Vec<Vec<u8>> {
     let ours: [Record; 7] = [
@@ -148,7 +148,7 @@ pub fn metadata_logs() -> Vec<Vec<u8>> {
     vec![ours.iter().flat_map(|one| keyed(&record::encode(one, 30), &[])).collect(), kafkas]
 }
 
-/// Every kind of record, with and without the removal of what they made.
+/// Every record type, with and without records that remove what they created.
 #[must_use]
 pub fn released_snapshots() -> Vec<Vec<u8>> {
     let sized = |bytes: &[u8]| [&(bytes.len() as u32).to_be_bytes(), bytes].concat();
@@ -194,7 +194,7 @@ fn group_values() -> Vec<Vec<u8>> {
     values("GroupMetadataValue", GroupMetadataValue::VERSIONS)
 }
 
-/// Values of every version behind their version.
+/// A value of every version, prefixed with its version.
 fn values(message: &str, versions: protocol::VersionRange) -> Vec<Vec<u8>> {
     let value = |version: i16, seed| {
         let body = sample(message, version, seed).expect("the version exists");
@@ -203,7 +203,7 @@ fn values(message: &str, versions: protocol::VersionRange) -> Vec<Vec<u8>> {
     versions.iter().flat_map(|version| (0..3).map(move |seed| value(version, seed))).collect()
 }
 
-/// A group with a member, as we write it.
+/// A group with one member, as Ringlog writes it.
 fn plain_group() -> Vec<u8> {
     let mut value = b"\0\x03\0\x08consumer\0\0\0\x02\0\x05range\0\x01m\0\0\0\0\0\0\0\x03\0\0\0\x01".to_vec();
     value.extend(b"\0\x01m\0\x01i\0\x01c\0\x02/h\0\0\0\x0a\0\0\0\x06\0\0\0\x03sub\0\0\0\x03asg");

@@ -1,5 +1,5 @@
-//! The inputs that are damaged: a target's seeds, the inputs that once broke something (`regressions/`, committed), and
-//! those that reached something new in earlier runs on this machine (`corpus/`, not committed).
+//! The inputs to mutate: a target's seeds, inputs that once failed (`regressions/`, committed), and inputs that added
+//! coverage in earlier runs on this machine (`corpus/`, not committed).
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use crate::Target;
 use crate::mutate::Rng;
 
-/// Inputs that are kept are not longer: long ones are slow, and rarely say more.
+/// The size limit of a kept input. Longer ones are slow and rarely add anything.
 const KEPT_BYTES_MAX: usize = 64 * 1024;
-/// Inputs of one target that are kept at most.
+/// The limit on kept inputs per target.
 const KEPT_MAX: usize = 20_000;
 
 /// The inputs of one target.
@@ -36,21 +36,21 @@ impl Corpus {
         &self.inputs
     }
 
-    /// One of them: a new one as often as any of the others.
+    /// Picks a random input, favouring recent ones.
     pub fn pick(&self, rng: &mut Rng) -> &[u8] {
         let count = self.inputs.len();
         let newest = if rng.below(2) == 0 { count } else { count.div_ceil(8) };
         &self.inputs[count - 1 - rng.below(newest)]
     }
 
-    /// Takes an input in, in memory only.
+    /// Adds an input, in memory only.
     pub fn add(&mut self, input: &[u8]) {
         if input.len() <= KEPT_BYTES_MAX && self.inputs.len() < KEPT_MAX {
             self.inputs.push(input.to_vec());
         }
     }
 
-    /// Takes an input in, for later runs too. A disk that takes none costs only those.
+    /// Adds an input and saves it for later runs. A failed write affects only those runs.
     pub fn keep(&mut self, input: &[u8]) {
         let before = self.inputs.len();
         self.add(input);
@@ -66,7 +66,7 @@ pub fn regressions(target: &Target) -> Vec<Vec<u8>> {
     files(&home().join("regressions").join(target.name))
 }
 
-/// Writes a failing input where it can be run again, and says where.
+/// Saves a failing input so that it can be rerun, and returns where it is.
 #[must_use]
 pub fn keep_failed(target: &Target, input: &[u8]) -> String {
     let folder = home().join("artifacts");
@@ -85,7 +85,7 @@ fn home() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The files of a folder, by name; none where there is no folder.
+/// The contents of a directory's files, in name order. Empty if the directory does not exist.
 fn files(folder: &PathBuf) -> Vec<Vec<u8>> {
     let mut paths: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();

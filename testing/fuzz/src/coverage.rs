@@ -1,8 +1,8 @@
-//! Which edges of the program an input takes: the compiler's counters, read by us, so that no nightly toolchain is needed.
+//! Edge coverage. This module reads the compiler's counters directly, so that no nightly toolchain is needed.
 //!
-//! `cargo xtask fuzz` builds with `-C passes=sancov-module` and inline 8-bit counters. Each edge then has a byte, which the
-//! program counts up, all of them in one section of the binary. Without those flags there are no counters, nothing is ever
-//! new, and the corpus does not grow.
+//! `cargo xtask fuzz` builds with `-C passes=sancov-module` and inline 8-bit counters. Each edge then increments its
+//! own byte in one section of the binary. Without those flags there are no counters, no input adds coverage, and the
+//! corpus does not grow.
 
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering::Relaxed};
 
@@ -20,9 +20,9 @@ pub unsafe extern "C" fn __sanitizer_cov_8bit_counters_init(start: *mut u8, stop
     LEN.store(stop.addr().saturating_sub(start.addr()), Relaxed);
 }
 
-/// Counters that are looked at together; most inputs touch few of these pages.
+/// The number of counters that are scanned together. Most inputs touch few of these pages.
 const PAGE: usize = 1024;
-/// Every so many inputs all pages are looked at, since an input may reach code that no other has.
+/// All pages are scanned once per this many inputs, because an input may reach an untouched page.
 const SWEEP: u64 = 64;
 
 /// What the inputs of one target have reached.
@@ -54,7 +54,7 @@ impl Coverage {
         self.edges
     }
 
-    /// Forgets what ran so far, so that only what follows counts.
+    /// Resets the counters, so that only what runs next is counted.
     pub fn begin(&mut self) {
         self.inputs += 1;
         let counters = counters();
@@ -65,7 +65,7 @@ impl Coverage {
         }
     }
 
-    /// Whether something was reached since [`Coverage::begin`] that no input of this target had.
+    /// Whether the code run since [`Coverage::begin`] added coverage for this target.
     pub fn is_new(&mut self) -> bool {
         let counters = counters();
         let mut is_new = false;
@@ -111,7 +111,7 @@ fn note(seen: &mut [u8], counts: &[u8], edges: &mut usize) -> bool {
     is_new
 }
 
-/// Once, twice, three times, up to 7, 15, 31, 127 times, or more: a bit each.
+/// Maps a hit count to one bit per bucket: 1, 2, 3, up to 7, 15, 31, 127, and more.
 fn magnitude(count: u8) -> u8 {
     match count {
         0 => 0,

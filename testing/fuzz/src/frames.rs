@@ -1,4 +1,4 @@
-//! Bytes off a socket to frames: the transport's answer against the few lines that say what a frame is.
+//! Compares the transport's framing of a byte stream with a simple reference implementation.
 
 use engine::io::{ConnId, ListenerId, Op, OpCompletion, RecvInto};
 use engine::mem::{Buf, Slice};
@@ -13,10 +13,10 @@ use transport_tcp::TcpTransport;
 /// Largest frame that is allowed here.
 const FRAME_BYTES_MAX: usize = 32 * 1024;
 
-/// Memory of one connection: the buffer that is received into and the room of an unfinished frame, twice while it moves.
+/// The memory limit of one connection: the receive buffer and a partial frame, which exists twice while it is moved.
 pub const MEMORY_BYTES_MAX: usize = 1 << 20;
 
-/// The first byte says in which pieces the others arrive.
+/// The first byte selects the chunk size in which the remaining bytes arrive.
 pub fn stream(data: &[u8]) {
     let Some((&pieces, stream)) = data.split_first() else { return };
     let (frames, reason) = through_transport(stream, 1 << (pieces % 16));
@@ -34,7 +34,7 @@ pub fn stream(data: &[u8]) {
     }
 }
 
-/// The same over a stream of QUIC, whose pieces are received by somebody else.
+/// The same over a QUIC stream, whose chunks are received by another layer.
 pub fn quic(data: &[u8]) {
     let Some((&pieces, stream)) = data.split_first() else { return };
     let mut inbound = Inbound::new(FRAME_BYTES_MAX);
@@ -63,7 +63,7 @@ pub fn quic(data: &[u8]) {
     }
 }
 
-/// The whole frames of a stream, and the length that ends it if one is unusable.
+/// The complete frames of a stream, and the invalid length that ends it, if any.
 fn cut(mut stream: &[u8]) -> (Vec<&[u8]>, Option<i32>) {
     let mut frames = Vec::new();
     while let Some((prefix, rest)) = stream.split_first_chunk() {
@@ -113,7 +113,7 @@ fn through_transport(mut stream: &[u8], piece: usize) -> (Vec<Slice>, CloseReaso
     }
 }
 
-/// What the kernel does with a receive: at most a piece, unless all of the room has to be filled.
+/// Simulates a receive: returns at most `piece` bytes, unless the whole buffer must be filled.
 fn receive(stream: &mut &[u8], into: RecvInto, piece: usize) -> (u32, RecvInto) {
     let (mut buf, fills) = match into {
         RecvInto::Any => (Buf::with_capacity(piece.min(16 * 1024)), false),

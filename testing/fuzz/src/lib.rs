@@ -1,7 +1,7 @@
-//! The fuzz targets in one table, and what runs them.
+//! The table of fuzz targets, and the fuzzer that runs them.
 //!
-//! Reading order: the table below; `check` is what every input is held to, `campaign` what chooses inputs, `mutate` how
-//! they are damaged, `coverage` and `corpus` how the good ones are told and kept. The other modules are the targets.
+//! Reading order: the table below, `check` (the limits on every input), `campaign` (the main loop), `mutate` (the
+//! mutations), then `coverage` and `corpus` (finding and keeping useful inputs). The other modules are the targets.
 //!
 //! A target may allocate 16 × its input + 64 KiB. Some targets have a fixed memory limit because their usage is not
 //! proportional to the input: framing, recovery, `dump-log`, groups, TLS, SASL, telemetry, QUIC, the node and
@@ -42,19 +42,19 @@ pub(crate) mod samples;
 
 use std::time::Duration;
 
-/// What one input may hold at its peak, in bytes from Rust's allocator.
+/// The limit on an input's peak memory, in bytes from Rust's allocator.
 #[derive(Clone, Copy, Debug)]
 pub enum Memory {
     /// Sixteen bytes for each byte of input, and 64 KiB.
     Input,
-    /// So many bytes for each byte of input, and 64 KiB: formats that only we and the operator write.
+    /// This many bytes per input byte, plus 64 KiB. For formats that only Ringlog and the operator write.
     PerByte(usize),
     /// This many, whatever the input: the target's output cap and its working memory.
     Fixed(usize),
 }
 
 impl Memory {
-    /// The allowance for an input of `len` bytes.
+    /// The limit for an input of `len` bytes.
     #[must_use]
     pub fn allowed_bytes(self, len: usize) -> usize {
         match self {
@@ -67,15 +67,15 @@ impl Memory {
 
 /// One parser under test.
 pub struct Target {
-    /// What the command line calls it.
+    /// Its name on the command line.
     pub name: &'static str,
     /// Must return for any bytes; panics where an invariant does not hold.
     pub fuzz: fn(&[u8]),
-    /// Inputs worth damaging.
+    /// The initial inputs to mutate.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// What an input may hold in memory.
+    /// The memory limit for an input.
     pub memory: Memory,
-    /// How long an input of up to 64 KiB may take; [`check::INPUT_TIME_MAX`] where nothing is said.
+    /// The time limit for an input of up to 64 KiB. Defaults to [`check::INPUT_TIME_MAX`].
     pub time: Option<Duration>,
 }
 
@@ -162,7 +162,7 @@ pub const TARGETS: &[Target] = &[
     // Each unknown key is compared with all known ones. The file is the operator's, so that this need not be cheap.
     Target::new("config_file", settings::config, settings::files, CONFIG).within(2_000),
     Target::new("meta_properties", settings::meta, settings::metas, INPUT),
-    // A store says how often its password is hashed.
+    // A key store specifies its own number of password hash iterations.
     Target::new("key_store", secured::store, secured::stores, SECURED).within(1_000),
     Target::new("mapping_rules", secured::mapping, secured::mappings, RULES).within(2_000),
     Target::new("jaas", secured::jaas_words, secured::jaas_texts, CONFIG),

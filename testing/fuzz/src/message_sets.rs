@@ -1,4 +1,4 @@
-//! Message sets of magic 0 and 1: what clients before 0.11 send, and what they are given of stored batches.
+//! Message sets of magic 0 and 1: up-conversion for producers before Kafka 0.11, and down-conversion for consumers.
 
 use protocol::batch::message_set::{Down, DownRules, First, Magic, Message, UpRules, down, messages, up};
 use protocol::batch::{BatchView, Depth, Limits, ProduceRules, iter_batches, layout, validate_produce};
@@ -11,7 +11,7 @@ use crate::targets::{DECODER_BYTES_MAX, OUTPUT_BYTES_MAX, sample_batch};
 /// Memory of a conversion: a decoder, a message or a record in it, what is compressed again, and the result, each while it grows.
 pub const MEMORY_BYTES_MAX: usize = DECODER_BYTES_MAX + 8 * OUTPUT_BYTES_MAX;
 
-/// Bytes of a message: prefix and checksum, up to the magic.
+/// The length of a message's prefix and checksum, which precede the magic.
 const TO_MAGIC: usize = layout::MAGIC;
 /// Where the attributes are.
 const ATTRIBUTES: usize = TO_MAGIC + 1;
@@ -32,7 +32,7 @@ fn down_rules(magic: Magic) -> DownRules {
     }
 }
 
-/// A produced set: as it is, with the checksums of its messages made right, and as what a wrapper has in it.
+/// A produced message set, tried unchanged, with corrected checksums, and inside a wrapper.
 pub fn produced(data: &[u8]) {
     take(data);
     let sealed = unmeasured(|| resealed(data));
@@ -56,7 +56,7 @@ fn take(set: &[u8]) {
     });
 }
 
-/// A batch that was a set is one again, and the batch of that is the same.
+/// Down-converting an up-converted batch and up-converting it again must give the same batch.
 fn there_and_back(batch: &[u8], view: &BatchView<'_>, magic: Magic) {
     let rules = DownRules { limits: Limits { decompressed_bytes_max: 4 * OUTPUT_BYTES_MAX }, ..down_rules(magic) };
     let Down { set, next_offset } = down([batch], &rules).expect("records that were just written can be read");
@@ -74,7 +74,8 @@ fn there_and_back(batch: &[u8], view: &BatchView<'_>, magic: Magic) {
     assert_eq!(plain(&again), plain(view));
 }
 
-/// Batches for an old client, behind three bytes: magic and what becomes of a large first message, and the limit.
+/// Batches to down-convert. The first three bytes select the magic, the handling of a large first message, and the size
+/// limit.
 pub fn fetched(data: &[u8]) {
     let Some((&[choice, high, low], batches)) = data.split_first_chunk() else { return };
     let magic = if choice & 1 == 0 { Magic::V0 } else { Magic::V1 };
@@ -101,7 +102,7 @@ fn message_len(message: &Message<'_>) -> usize {
     ATTRIBUTES + 1 + stamp + 8 + message.key.map_or(0, <[u8]>::len) + message.value.map_or(0, <[u8]>::len)
 }
 
-/// The set with the checksum of every message made right, as far as sizes lead; those in wrappers as well.
+/// Corrects the checksum of every message that the size fields lead to, including those inside wrappers.
 fn resealed(data: &[u8]) -> Vec<u8> {
     let mut set = data.to_vec();
     let mut at = 0;
@@ -153,7 +154,7 @@ pub fn sets() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Batches behind each choice and some limits.
+/// Batches, prefixed with each combination of options and some size limits.
 #[must_use]
 pub fn choices() -> Vec<Vec<u8>> {
     let limits: [[u8; 2]; 4] = [[0, 10], [0, 100], [1, 0], [255, 255]];

@@ -1,5 +1,5 @@
-//! Every message of the protocol in every version, requests and answers and records alike: what was decoded is encoded
-//! again, and from then on nothing changes. The list of messages is generated with the samples of the protocol's tests.
+//! Round-trips every version of every request, response and record: a decoded message is encoded again, and further
+//! round trips must not change it. The list of messages is generated along with the samples of the protocol's tests.
 
 use protocol::messages::*;
 use protocol::{DecodeError, Reader, VersionRange, Writer};
@@ -17,21 +17,21 @@ pub struct Message {
     pub versions: VersionRange,
     /// Decodes it and drops the value.
     pub(crate) read: fn(&mut Reader<'_>, i16) -> Result<(), DecodeError>,
-    /// As bytes again.
+    /// Decodes the message and encodes it again.
     encode: fn(&[u8], i16) -> Vec<u8>,
     /// Bytes of a random value.
     sample: fn(u64, i16) -> Vec<u8>,
 }
 
 impl Message {
-    /// Bytes that the decoder took; none where they are no such message.
+    /// The number of bytes that the decoder consumed, or `None` if decoding fails.
     fn decode(&self, bytes: &[u8], version: i16) -> Option<usize> {
         let mut reader = Reader::new(bytes);
         (self.read)(&mut reader, version).ok().map(|()| reader.position())
     }
 }
 
-/// All of them.
+/// All messages of the protocol.
 pub static MESSAGES: LazyLock<Vec<Message>> = LazyLock::new(messages);
 
 fn messages() -> Vec<Message> {
@@ -62,7 +62,7 @@ fn messages() -> Vec<Message> {
     all
 }
 
-/// The first byte and the top bit of the second say which message, the rest of the second which version. The others are the message.
+/// The first nine bits select the message type, and the next seven its version. The remaining bytes are the message.
 pub fn message(data: &[u8]) {
     let &[which, version, ref bytes @ ..] = data else { return };
     let message = &MESSAGES[usize::from(u16::from_le_bytes([which, version >> 7])) % MESSAGES.len()];
@@ -91,7 +91,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Bytes that the decoder of the message with this name took.
+/// The number of bytes consumed by decoding the message with this name.
 #[must_use]
 pub fn decoded(name: &str, version: i16, bytes: &[u8]) -> Option<usize> {
     let message = find(name, version).or_else(|| MESSAGES.iter().find(|message| message.name == name))?;
@@ -113,7 +113,7 @@ fn find(name: &str, version: i16) -> Option<&'static Message> {
 mod tests {
     use super::*;
 
-    /// Nine bits choose among them.
+    /// The message type is selected by nine bits.
     #[test]
     fn all_messages_can_be_chosen() {
         assert!(MESSAGES.len() <= 512);

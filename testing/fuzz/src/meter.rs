@@ -1,5 +1,4 @@
-//! An allocator that counts: how many bytes were held at the same time since the last reset. And a clock that stands still
-//! while other programs run.
+//! An allocator that tracks peak memory, and a clock that measures the thread's CPU time.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -8,7 +7,7 @@ use std::time::Duration;
 static HELD: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
 
-/// The system's allocator with a count on both sides. The runner works on one thread, so the sums are exact.
+/// The system allocator, counting allocations and frees. The runner has one thread, so the totals are exact.
 pub struct Meter;
 
 fn add(bytes: usize) {
@@ -44,7 +43,7 @@ unsafe impl GlobalAlloc for Meter {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-        // Old and new may exist side by side while the bytes move.
+        // The old and the new block may both exist while the bytes are copied.
         add(new_size);
         subtract(layout.size());
         // SAFETY: as above.
@@ -52,7 +51,7 @@ unsafe impl GlobalAlloc for Meter {
     }
 }
 
-/// Bytes that were held beyond the present ones at some time while `work` ran.
+/// The peak memory while `work` runs, above what was allocated before.
 pub fn peak_bytes(work: impl FnOnce()) -> usize {
     let before = HELD.load(Relaxed);
     PEAK.store(before, Relaxed);
@@ -60,7 +59,7 @@ pub fn peak_bytes(work: impl FnOnce()) -> usize {
     PEAK.load(Relaxed).saturating_sub(before)
 }
 
-/// What a target does to check the parser, rather than to parse: its memory is not counted.
+/// Runs `work` without counting its memory. For a target's own checks, as opposed to the parser under test.
 pub fn unmeasured<T>(work: impl FnOnce() -> T) -> T {
     let peak = PEAK.load(Relaxed);
     let result = work();
@@ -68,7 +67,7 @@ pub fn unmeasured<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Time that this thread has had a core for.
+/// This thread's CPU time.
 #[must_use]
 pub fn thread_time() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };

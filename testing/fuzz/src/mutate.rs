@@ -1,5 +1,5 @@
-//! Damage to an input, reproducible from a seed: to any bytes, and to what looks like a format's own joints - lengths and
-//! counts, versions, runs of tagged fields.
+//! Seeded mutations, both of arbitrary bytes and of what looks like a format's structure: lengths, counts, versions and
+//! tagged fields.
 
 /// SplitMix64.
 pub struct Rng(pub u64);
@@ -28,10 +28,10 @@ const VARINTS: [&[u8]; 4] =
 const TAGS: [&[u8]; 5] = [&[1, 9, 3, 1, 2, 3], &[2, 0, 1, 0, 0, 1, 0], &[1, 0, 0x7f], &[1, 5, 4, 1, 0, 1, 0], &[0x20]];
 /// Inputs do not grow beyond this.
 const LEN_MAX: usize = 256 * 1024;
-/// A text that is longer than the classic encoding's 16-bit lengths can say.
+/// A string length that exceeds the classic encoding's 16-bit lengths.
 const LONG_TEXT: usize = 33_000;
 
-/// One to sixteen mutations of `input`; `other` lends a piece of itself.
+/// Applies one to sixteen mutations to `input`. Some splice in a part of `other`.
 pub fn mutate(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
     for _ in 0..1_usize << rng.below(5) {
         if input.is_empty() {
@@ -44,9 +44,9 @@ pub fn mutate(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
     }
 }
 
-/// Any bytes.
+/// Mutates arbitrary bytes.
 fn bytes(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
-    // Formats keep their lengths in front: half of the damage goes there.
+    // Formats put their lengths first, so half of the mutations target the start.
     let reach = if rng.below(2) == 0 { input.len().min(64) } else { input.len() };
     let at = rng.below(reach);
     match rng.below(9) {
@@ -70,10 +70,10 @@ fn bytes(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
     }
 }
 
-/// What looks like a joint of the format.
+/// Mutates what looks like a structural field.
 fn joint(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
     match rng.below(6) {
-        // The version of a request lies at 2, that of a message or record in front.
+        // A request has its version at byte 2, and a message or record at byte 0.
         0 => {
             let at = [1, 3][rng.below(2)].min(input.len() - 1);
             input[at] = input[at].wrapping_add([1, 0xff, 2, 0xfe][rng.below(4)]);
@@ -89,14 +89,14 @@ fn joint(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
             let at = input[from..].iter().position(|&byte| byte == 0).map_or(input.len() - 1, |at| from + at);
             input.splice(at..=at, TAGS[rng.below(TAGS.len())].iter().copied());
         }
-        // The front of one and the end of another, as for a version of its own.
+        // Joins the start of one input to the end of another.
         4 if !other.is_empty() => {
             let at = rng.below(input.len());
             input.truncate(at);
             input.extend_from_slice(&other[at.min(other.len() - 1)..]);
             input.truncate(LEN_MAX);
         }
-        // The same stretch twice: a list's item, or a whole record.
+        // Duplicates a range, which may be a list item or a whole record.
         _ if input.len() < LEN_MAX => {
             let from = rng.below(input.len());
             let to = (from + 1 + rng.below(128)).min(input.len());
@@ -107,8 +107,8 @@ fn joint(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
     }
 }
 
-/// A place whose bytes read as the length of no more than what follows: where it is, its bytes, and what it says. One byte
-/// stands for a compact length, which is one more.
+/// Finds bytes that can be read as a length no greater than the remaining input, and returns their position, width and
+/// value. A width of one byte is a compact length, which is stored plus one.
 fn find_length(rng: &mut Rng, input: &[u8]) -> Option<(usize, usize, usize)> {
     for _ in 0..8 {
         let at = rng.below(input.len());
@@ -126,7 +126,7 @@ fn find_length(rng: &mut Rng, input: &[u8]) -> Option<(usize, usize, usize)> {
     None
 }
 
-/// Makes a length wrong by little or much, or right for other contents.
+/// Makes a length slightly or very wrong, or changes the contents and adjusts the length to match.
 fn damage_length(rng: &mut Rng, input: &mut Vec<u8>, at: usize, width: usize, len: usize) {
     let end = at + width + len;
     let left = input.len() - at - width;
@@ -136,7 +136,7 @@ fn damage_length(rng: &mut Rng, input: &mut Vec<u8>, at: usize, width: usize, le
         2 => left,
         3 => left + 1,
         4 => 0,
-        // The contents go, or come twice, and the length says so.
+        // Removes or duplicates the contents, and adjusts the length.
         5 => {
             input.drain(at + width..end);
             0
@@ -172,7 +172,7 @@ fn overwrite(input: &mut [u8], at: usize, bytes: &[u8]) {
 mod tests {
     use super::*;
 
-    /// Any input, however short, survives any damage, and stays below its bound.
+    /// Any mutation works on any input, however short, and respects the size limit.
     #[test]
     fn damage_has_bounds() {
         let mut rng = Rng(1);

@@ -1,4 +1,5 @@
-//! Opening a partition folder whose files hold anything: recovery comes to a decision, and to the same one the next time.
+//! Recovers a partition directory with arbitrary file contents. Recovery must reach a decision, and the same one when
+//! repeated.
 
 use engine::io::sim::SimWorld;
 use engine::log::{Action, LogName, RecoverHints, RecoveredLog, recover};
@@ -16,7 +17,8 @@ const FOLDER: &str = "/data/t-0";
 const FILES: [&str; 4] =
     ["00000000000000000000.log", "00000000000000000000.ridx", "00000000000000000003.rsnap", "leader-epoch-checkpoint"];
 
-/// The first byte says which file the others are, and what is known from elsewhere; a good segment lies beside the other files.
+/// The first byte selects which file the remaining bytes are, and what recovery is told beforehand. Files other than
+/// the segment get a valid segment next to them.
 pub fn folder(data: &[u8]) {
     let Some((&choice, content)) = data.split_first() else { return };
     let world = SimWorld::new(1);
@@ -47,7 +49,7 @@ fn open(world: &SimWorld, hints: RecoverHints) -> Option<RecoveredLog> {
     io.block_on(async move { recover(&task_io, name, hints).await.ok() }, |_| {})
 }
 
-/// What recovery left reads from front to back.
+/// The recovered log must be readable from start to end.
 fn check_batches(world: &SimWorld, end: i64) {
     let Ok(bytes) = world.read_file(Path::new(FOLDER).join(FILES[0])) else { return };
     let mut next = None;
@@ -75,7 +77,8 @@ pub fn segment() -> Vec<u8> {
 mod tests {
     use super::*;
 
-    /// The target gets as far as records: whole segments are opened whole, halves up to their last whole batch.
+    /// The target reaches the records: intact segments open in full, and truncated ones up to their last complete
+    /// batch.
     #[test]
     fn segments_are_opened() {
         let whole = segment();

@@ -1,4 +1,4 @@
-//! Which message a request's key stands for: every request that the protocol crate can decode.
+//! Maps an API key to its request type, for every request that the protocol crate can decode.
 
 use crate::messages::MESSAGES;
 use protocol::messages::keys::{TELEMETRY_VERSIONS, VERSIONS};

@@ -1,4 +1,4 @@
-//! What a peer sends before it is known, and the stores and lines that say whom to believe.
+//! Targets for what a peer sends before authentication, and for key stores, trust stores and security settings.
 //!
 //! The files of `stores/` protect nothing. `keytool -genkeypair -keyalg EC` and `openssl pkcs12 -export -iter 1`, also with `-legacy`, made them.
 //! The others hold the key of `legacy.p12`: `PBE-SHA1-RC2-128`, `PBE-SHA1-3DES`, and Java's `KeyStore.setKeyEntry` with the password `other`.
@@ -17,7 +17,7 @@ use std::sync::LazyLock;
 
 /// Memory of a handshake, a store or a login.
 pub const MEMORY_BYTES_MAX: usize = 4 << 20;
-/// Of mapping rules, which only the operator writes: each pattern may compile to megabytes.
+/// The memory limit for principal mapping rules, which only the operator writes. A pattern may compile to megabytes.
 pub const RULES_BYTES_MAX: usize = 256 << 20;
 
 const PASSWORD: Option<&str> = Some("secret");
@@ -34,7 +34,7 @@ pub fn store(data: &[u8]) {
     if let Ok(own) = Identity::from_store(data, PASSWORD, None) {
         let _ = (own.subject(), own.hosts(), own.untimely());
     }
-    // Without a password a JKS is read whatever its checksum says.
+    // Without a password, a JKS store's checksum is not verified.
     let _ = Trusted::from_store(data, None);
 }
 
@@ -125,7 +125,7 @@ impl Users for Alice {
     }
 }
 
-/// A client's messages, a line each, to every mechanism: nobody comes in without the secret.
+/// A client's SASL messages, one per line, sent to every mechanism. No login may succeed without the secret.
 pub fn login(data: &[u8]) {
     for offer in unmeasured(|| &*OFFERS) {
         let mut exchange = Exchange::default();
@@ -139,7 +139,7 @@ pub fn login(data: &[u8]) {
     }
 }
 
-/// Logins that are right in all but the secret.
+/// Logins that are valid except for the secret.
 #[must_use]
 pub fn logins() -> Vec<Vec<u8>> {
     LazyLock::force(&ALICE);
@@ -172,7 +172,7 @@ static SIDES: LazyLock<(Acceptor, [Connector; 2])> = LazyLock::new(|| {
     (acceptor.expect("a listener"), ["TLSv1.2", "TLSv1.3"].map(client))
 });
 
-/// The size of each receive, then what a listener with TLS receives: nothing of it is taken for a request.
+/// The size of each receive, then the bytes that a TLS listener receives. None of them may be taken for a request.
 pub fn records(data: &[u8]) {
     let Some((piece, bytes)) = data.split_first() else { return };
     let mut session = unmeasured(|| &*SIDES).0.begin();
@@ -186,7 +186,7 @@ pub fn records(data: &[u8]) {
     }
 }
 
-/// What each client says in a handshake, which is not that of the session that hears it.
+/// Each client's handshake messages, recorded in a different session from the one that receives them.
 #[must_use]
 pub fn handshakes() -> Vec<Vec<u8>> {
     let said = |(connector, piece): (&Connector, u8)| {

@@ -1,4 +1,4 @@
-//! Inputs that reach deep, for the mutator to damage.
+//! Seed inputs that reach deep into each target.
 
 use protocol::compress::{Codec, compress};
 use protocol::messages::ProduceRequest;
@@ -9,8 +9,9 @@ use crate::recovery;
 use crate::requests::KEYS;
 use crate::targets::sample_batch;
 
-/// Every request in every version: two of random values, and some over bodies whose repetition reads as something in most fields: zeros are empty arrays,
-/// `02` is a compact array of one or a string of one letter, `00 00 00 01` is a classic array of one.
+/// Every request in every version: two with random values, and some with repeated patterns that are valid in most
+/// fields. Zeros are empty arrays, `02` is a compact array or string of length one, and `00 00 00 01` is a classic
+/// array of one.
 #[must_use]
 pub fn requests() -> Vec<Vec<u8>> {
     let bodies: [&[u8]; 4] = [&[0], &[2], &[0, 0, 0, 1], &[0, 1]];
@@ -29,7 +30,7 @@ pub fn requests() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Produce requests of one partition behind the count of bytes that are there, in every version.
+/// Single-partition Produce requests in every version, prefixed with the number of bytes received so far.
 #[must_use]
 pub fn large_produces() -> Vec<Vec<u8>> {
     let request = |version: i16, bytes: usize| {
@@ -43,7 +44,7 @@ pub fn large_produces() -> Vec<Vec<u8>> {
     (3..=13).flat_map(|version| [0, 300].map(|bytes| request(version, bytes))).collect()
 }
 
-/// Headers of answers, classic and flexible.
+/// Response headers, classic and flexible.
 #[must_use]
 pub fn response_headers() -> Vec<Vec<u8>> {
     vec![
@@ -54,7 +55,7 @@ pub fn response_headers() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Two answers in a row for each API and its newest version.
+/// Two consecutive responses for the newest version of each API.
 #[must_use]
 pub fn answers() -> Vec<Vec<u8>> {
     let keys = protocol::VERSIONS.iter().filter_map(|row| Some((row.key, supported(row.key)?.max)));
@@ -85,7 +86,7 @@ pub fn plains() -> Vec<Vec<u8>> {
     (0..5).flat_map(|codec| plains.iter().map(move |plain| [&[codec, codec], &plain[..]].concat())).collect()
 }
 
-/// Frames of many sizes in a row, behind a byte that says how they arrive.
+/// Consecutive frames of many sizes, prefixed with a byte that selects the chunk size.
 #[must_use]
 pub fn streams_of_frames() -> Vec<Vec<u8>> {
     let frame = |len: usize| [&(len as i32).to_be_bytes()[..], &vec![7; len]].concat();
@@ -94,7 +95,7 @@ pub fn streams_of_frames() -> Vec<Vec<u8>> {
     (0..16).flat_map(|piece| bytes.iter().map(move |bytes| [&[piece], &bytes[..]].concat())).collect()
 }
 
-/// A good segment and other files of a partition, behind a byte that says which file it is and what is known of it.
+/// A valid segment and other partition files, prefixed with the byte that selects the file and what is known of it.
 #[must_use]
 pub fn folders() -> Vec<Vec<u8>> {
     let segment = recovery::segment();
@@ -131,13 +132,13 @@ pub fn gzip() -> Vec<Vec<u8>> {
 #[must_use]
 pub fn snappy() -> Vec<Vec<u8>> {
     let mut seeds = streams(Codec::Snappy);
-    // The first block of a xerial stream, behind header and length, is a raw block.
+    // The first block of a xerial stream, after the header and the length, is a raw block.
     let raw = seeds[0][20..].to_vec();
     seeds.push(raw);
     seeds
 }
 
-/// lz4 frames: ours, and the same with the flag of linked blocks and its header checksum.
+/// lz4 frames as Ringlog writes them, and the same with the linked-blocks flag and a matching header checksum.
 #[must_use]
 pub fn lz4() -> Vec<Vec<u8>> {
     let mut seeds = streams(Codec::Lz4);

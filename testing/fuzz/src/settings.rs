@@ -1,4 +1,4 @@
-//! What the process reads before it serves: a properties file, what its keys come to, and who the broker is.
+//! Targets for what the process reads at startup: properties syntax, the configuration, and `meta.properties`.
 
 use node::args::StartArgs;
 use node::config::{Config, properties};
@@ -12,7 +12,7 @@ use crate::meter::unmeasured;
 /// Memory of a whole configuration: the file's text several times over, with a path and a notice for each of its lines.
 pub const CONFIG_BYTES_PER_BYTE: usize = 256;
 
-/// The syntax: what was read, written with everything escaped, reads the same.
+/// Properties syntax: parsed entries must survive a round trip with every character escaped.
 pub fn parse(data: &[u8]) {
     let Ok(entries) = properties::parse(data) else { return };
     unmeasured(|| {
@@ -32,7 +32,7 @@ fn escaped(text: &str) -> String {
     text.encode_utf16().map(|unit| format!("\\u{unit:04x}")).collect()
 }
 
-/// A whole properties file, as far as no name has to be looked up in the network.
+/// A whole configuration, unless loading it would need a DNS lookup.
 pub fn config(data: &[u8]) {
     if !unmeasured(|| names_nobody(data)) {
         return;
@@ -44,7 +44,7 @@ pub fn config(data: &[u8]) {
     assert!(config.retention_check_ms > 0);
 }
 
-/// Whether every host that is looked up is an address, or none is set.
+/// Whether every host that would be resolved is an IP address or unset.
 fn names_nobody(data: &[u8]) -> bool {
     let Ok(entries) = properties::parse(data) else { return true };
     let looked_up = ["host.name", "max.connections.per.ip.overrides"];
@@ -64,13 +64,13 @@ fn names_nobody(data: &[u8]) -> bool {
 
 static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(crate::disk::memory_dir);
 
-/// `meta.properties`: an identity that is found again, or a refusal that changes nothing.
+/// `meta.properties`: either it yields the same identity each time, or it is rejected and nothing changes.
 pub fn meta(data: &[u8]) {
     let dirs = [FOLDER.path().to_owned()];
     let file = dirs[0].join("meta.properties");
     unmeasured(|| {
         std::fs::write(&file, data).expect("memory takes any file");
-        // The copy of what was accepted last would refuse any other file.
+        // The saved copy of the last accepted identity would cause any other file to be rejected.
         let _ = std::fs::remove_dir_all(dirs[0].join(".ringlog"));
     });
     let found = identity::establish(&dirs, None);
@@ -79,13 +79,13 @@ pub fn meta(data: &[u8]) {
         let Ok(found) = found else { return };
         assert!(found.node_id >= 0);
         let again = identity::establish(&dirs, Some(found.node_id)).expect("the same id");
-        // Without a cluster id in the file, each start draws one.
+        // Without a cluster id in the file, each start generates a random one.
         let has_cluster = data.windows(10).any(|bytes| bytes == b"cluster.id");
         assert!(!has_cluster || again.cluster_id == found.cluster_id || again.cluster_id.len() == 22);
     });
 }
 
-/// Files of Kafka's, and Java's finer points.
+/// Kafka's configuration files, and edge cases of Java's properties syntax.
 #[must_use]
 pub fn files() -> Vec<Vec<u8>> {
     let texts = [
@@ -103,7 +103,7 @@ pub fn files() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Files of Kafka's in both versions.
+/// Kafka's `meta.properties` in both versions.
 #[must_use]
 pub fn metas() -> Vec<Vec<u8>> {
     let texts = [

@@ -21,7 +21,7 @@ pub const OUTPUT_BYTES_MAX: usize = 1 << 20;
 /// Memory of a decompressor: its output twice while that grows, and an lz4 block of 4 MiB with its history, also twice.
 pub const DECODER_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX + 10 * (1 << 20);
 
-/// Longest answer that is read here.
+/// The size limit of a response frame.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
 const LIMITS: Limits = Limits { decompressed_bytes_max: OUTPUT_BYTES_MAX };
@@ -41,7 +41,7 @@ pub fn request_header(data: &[u8]) {
     });
 }
 
-/// The header at the front of an answer: API, version, then the bytes.
+/// A response header. The input is the API key, the version, then the bytes.
 pub fn response_header(data: &[u8]) {
     let Some((&[key, version], bytes)) = data.split_first_chunk() else { return };
     let (Ok(key), version) = (ApiKey::try_from(i16::from(key)), i16::from(version)) else { return };
@@ -54,8 +54,8 @@ pub fn response_header(data: &[u8]) {
     assert!(again.len() <= reader.position());
 }
 
-/// Answers off a connection: API, version and in which pieces they arrive, then the stream. Frames are the same however they
-/// come, and each is an answer or an error.
+/// A stream of responses. The input is the API key, the version, the chunk size, then the stream. The frames must not
+/// depend on the chunking, and each must decode or fail cleanly.
 pub fn answers(data: &[u8]) {
     let Some((&[key, version, pieces], stream)) = data.split_first_chunk() else { return };
     let (Ok(key), version) = (ApiKey::try_from(i16::from(key)), i16::from(version)) else { return };
@@ -85,8 +85,8 @@ pub fn answers(data: &[u8]) {
     });
 }
 
-/// The look into a Produce request that has begun to arrive: two bytes say how much of the frame is there, the others are
-/// the frame. What is seen early is what the whole request says.
+/// Peeks into a partially received Produce request. The first two bytes are the received length, and the rest is the
+/// frame. The peeked fields must match those of the fully decoded request.
 pub fn large_produce(data: &[u8]) {
     let Some((front, frame)) = data.split_first_chunk::<2>() else { return };
     let front = usize::from(u16::from_be_bytes(*front)).min(frame.len());
@@ -128,7 +128,7 @@ pub fn request(data: &[u8]) {
     let _ = requests::decode(header.api_key, header.api_version, &mut reader);
 }
 
-/// A record set: once as it is, once with its checksum made right so that the records are reached.
+/// A record set, tried unchanged and with a corrected checksum, so that the records are reached.
 pub fn record_batch(data: &[u8]) {
     for batch in iter_batches(data).flatten() {
         read_records(&batch);
@@ -151,7 +151,7 @@ fn produce(data: &[u8]) {
     });
 }
 
-/// What a log does to a batch: offset and epoch change, and nothing that the checksum covers.
+/// Assigning the offset and the leader epoch must not change anything that the checksum covers.
 fn placed(batch: &BatchView<'_>) {
     let mut bytes = batch.bytes().to_vec();
     let header = bytes.first_chunk().expect("a batch has a header");
@@ -162,7 +162,7 @@ fn placed(batch: &BatchView<'_>) {
     assert_eq!(view.next_offset() - view.base_offset(), batch.next_offset() - batch.base_offset());
 }
 
-/// A batch of the same records, built anew.
+/// Rebuilds a batch from the same records.
 fn rebuilt(batch: &BatchView<'_>) {
     let records = batch.records(&LIMITS).expect("read before");
     let mut builder = BatchBuilder::new();
@@ -202,7 +202,7 @@ pub fn crc(data: &[u8]) {
     assert_eq!(protocol::crc::crc32c(data), !data.iter().fold(u32::MAX, byte));
 }
 
-/// Plain bytes behind a codec and a level: what is compressed comes back, also where the cap is exactly its size.
+/// A codec, a level, then the data. Compression must round-trip, even if the output cap is exactly the data's size.
 pub fn compression(data: &[u8]) {
     let Some((&[codec, level], plain)) = data.split_first_chunk() else { return };
     let codec = Codec::ALL[usize::from(codec) % Codec::ALL.len()];
@@ -261,7 +261,7 @@ fn decompress(codec: Codec, data: &[u8]) {
     }
 }
 
-/// A small batch with something of everything, for the seeds.
+/// A small seed batch that uses every kind of field.
 #[must_use]
 pub fn sample_batch(codec: Codec) -> Vec<u8> {
     let mut builder = BatchBuilder::new().producer(1, 0, 0).compression(codec, None);

@@ -75,7 +75,7 @@ fn try_look(address: SocketAddr, places: &[Place], history: &History, look: &mut
 
 /// One partition from its first offset to its high watermark.
 fn read(connection: &mut Connection, place: &Place, salt: u64) -> Result<Found, WireError> {
-    // Retention may run during the read. Query the end offset first, so that its deletions are not taken for losses.
+    // Retention may run during the read. Query the end offset first, so that the start offset is as recent as possible.
     let end = requests::edge(connection, place, Edge::End)?;
     let start = requests::edge(connection, place, Edge::Start)?;
     let mut found = Found { start, end, ..Found::default() };

@@ -1,4 +1,4 @@
-//! Requests: sensible ones, built from what the node told and a few topics and groups, and any of any API.
+//! Builds requests: plausible ones from the node's responses and a few topics and groups, and random ones of any API.
 
 use protocol::batch::BatchBuilder;
 use protocol::compress::Codec;
@@ -9,13 +9,13 @@ use super::rogue::{Learned, frame};
 use crate::messages::sample;
 use crate::requests::KEYS;
 
-/// Topics that scripts know; the first exists once somebody asked for it, the last one never.
+/// The topics that scripts use. The first is created on request, and the last has an invalid name.
 const TOPICS: [&str; 4] = ["a", "b", "c.d_e-f", "no such name!"];
 const GROUPS: [&str; 3] = ["g", "h", ""];
-/// Kinds of sensible requests.
+/// The number of kinds of plausible requests.
 pub(super) const KINDS: u8 = 22;
 
-/// Choices of one request: the script's bytes behind names.
+/// The choices for one request, as named views of the script's bytes.
 struct Variant<'a> {
     version: i16,
     byte: u8,
@@ -31,7 +31,7 @@ impl Variant<'_> {
         GROUPS[usize::from(self.byte / 4 % 3)].into()
     }
 
-    /// Right most of the time, else off by a little or by everything.
+    /// Usually returns `right`, and otherwise a value that is slightly or completely wrong.
     fn near(&self, right: i64) -> i64 {
         [right, right, right, right + 1, right - 1, -1, i64::MAX, 0][usize::from(self.byte / 16 % 8)]
     }

@@ -1,4 +1,4 @@
-//! The client that keeps to the protocol: it produces to a topic of its own, one record at a time, and reads them all again.
+//! A well-behaved client. It produces to its own topic, one record at a time, and reads all records back.
 
 use engine::io::sim::SimPeer;
 use protocol::batch::{BatchBuilder, Limits, iter_batches};
@@ -8,7 +8,7 @@ use sim::host::Host;
 
 /// Its topic, which no script can name.
 pub(super) const TOPIC: &str = "honest.0123456789abcdef";
-/// Virtual milliseconds within which it is answered, whatever others do.
+/// The virtual milliseconds within which it must get a response, whatever other clients do.
 const PATIENCE_MS: u64 = 30_000;
 /// Versions that it speaks.
 const CREATE: i16 = 5;
@@ -24,7 +24,7 @@ pub(super) struct Honest {
 }
 
 impl Honest {
-    /// Connects, and makes its topic.
+    /// Connects, and creates its topic.
     pub(super) fn arrive(host: &mut Host) -> Honest {
         let mut honest = Honest { peer: host.connect(), correlation: 0, acknowledged: 0 };
         let request = requests::create_topic(TOPIC, 1, 1, &[]);
@@ -50,7 +50,7 @@ impl Honest {
         self.acknowledged += 1;
     }
 
-    /// Reads everything from the start: what was acknowledged is there, in order, and nothing else.
+    /// Reads the topic from the start. It must hold exactly the acknowledged records, in order.
     pub(super) fn read_all(&mut self, host: &mut Host) {
         let mut next = 0;
         while next < self.acknowledged {

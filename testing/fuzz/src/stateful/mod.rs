@@ -1,9 +1,9 @@
-//! A whole node, and clients that send it whatever a script of bytes says: valid requests of every API and version, nearly
-//! valid ones, pieces, silence, and hang-ups, while the node is stopped, killed and loses its power.
+//! Fuzzes a whole node. A byte script makes clients send valid and nearly valid requests of every API and version, send
+//! partial frames, go idle and disconnect, while the node is stopped, killed and loses power.
 //!
-//! What must hold: nothing panics; every answer is well formed, of the version that was asked, and in the order of the
-//! requests; a client beside them that keeps to the protocol is answered within seconds, and reads all that was
-//! acknowledged to it, in order, also after every restart; the node stops cleanly.
+//! Invariants: nothing panics. Every response is well formed, has the requested version, and arrives in request order.
+//! A well-behaved client gets its responses within seconds, and reads back all its acknowledged records in order, even
+//! after restarts. The node shuts down cleanly.
 //!
 //! Reading order: `sim::host` is the node in its world, `asks` the requests, `rogue` and `honest` the two kinds of clients.
 
@@ -22,7 +22,7 @@ use sim::host::{self, Ending, Host};
 /// Memory of a node with its world: its buffers, the simulated disk, and what the clients hold.
 pub const MEMORY_BYTES_MAX: usize = 96 << 20;
 
-/// Steps of a script that are carried out; each costs virtual time, and real.
+/// The limit on a script's steps, each of which costs virtual and real time.
 const STEPS_MAX: usize = 64;
 /// Restarts in one script, for the same reason.
 const RESTARTS_MAX: usize = 2;
@@ -59,7 +59,7 @@ struct Scene {
     restarts: usize,
 }
 
-/// Carries a script out.
+/// Runs a script.
 pub fn script(data: &[u8]) {
     let mut script = Script(data);
     let mut host = boot();
@@ -112,7 +112,7 @@ impl Scene {
         self.host.run_for(1);
     }
 
-    /// One request: as it should be, or damaged, in one piece or two.
+    /// Sends one request, intact or mutated, in one or two parts.
     fn ask(&mut self, script: &mut Script<'_>) {
         let slot = script.below(ROGUES);
         let mut frame = asks::sensible(script.byte(), script.byte(), script.byte(), &self.learned);
@@ -132,7 +132,7 @@ impl Scene {
         self.rogue(slot).send(other);
     }
 
-    /// The connection of this slot, opened when there is none.
+    /// The connection in this slot, which is opened if needed.
     fn rogue(&mut self, slot: usize) -> &mut Rogue {
         let host = &self.host;
         self.rogues[slot].get_or_insert_with(|| Rogue::new(host.connect()))
@@ -148,7 +148,7 @@ impl Scene {
         }
     }
 
-    /// What the node said to those who misbehave.
+    /// Reads the responses on the misbehaving connections.
     fn listen(&mut self) {
         for slot in &mut self.rogues {
             if let Some(rogue) = slot {
@@ -168,7 +168,7 @@ impl Scene {
     }
 }
 
-/// Scripts that say everything once, and some that do one thing often.
+/// Scripts that send every request once, and some that repeat one action.
 #[must_use]
 pub fn scripts() -> Vec<Vec<u8>> {
     let ask = |kind: u8, version: u8, variant: u8| vec![0, kind, kind, version, variant, 0, 0];

@@ -1,4 +1,4 @@
-//! A connection that misbehaves: what it sent, and whether what comes back can be the answers.
+//! A misbehaving connection. It tracks the requests it sent, and checks the responses against them.
 
 use engine::io::sim::SimPeer;
 use protocol::client::{InFlight, Incoming};
@@ -10,10 +10,10 @@ use std::collections::VecDeque;
 
 use crate::messages;
 
-/// The most that a frame may hold, as the node is set up.
+/// The node's configured frame size limit.
 const FRAME_BYTES_MAX: usize = 100 << 20;
 
-/// What the node told, for requests that are nearly right.
+/// Values from the node's responses, used to build nearly valid requests.
 #[derive(Default)]
 pub(super) struct Learned {
     pub(super) member: String,
@@ -33,9 +33,9 @@ struct PendingRequest {
 /// The connection.
 pub(super) struct Rogue {
     pub(super) peer: SimPeer,
-    /// Sent, and not a whole frame yet.
+    /// Sent bytes that do not yet form a complete frame.
     unfinished: Vec<u8>,
-    /// Something was sent that is no frame: nothing after it is a request.
+    /// Whether an invalid frame was sent, after which nothing counts as a request.
     broken: bool,
     asked: VecDeque<PendingRequest>,
     incoming: Incoming,
@@ -46,7 +46,7 @@ impl Rogue {
         Rogue { peer, unfinished: Vec::new(), broken: false, asked: VecDeque::new(), incoming: Incoming::default() }
     }
 
-    /// Sends a frame behind its length.
+    /// Sends a frame with its length prefix.
     pub(super) fn send_frame(&mut self, frame: &[u8]) {
         self.send(&[&(frame.len() as i32).to_be_bytes()[..], frame].concat());
     }
@@ -77,7 +77,7 @@ impl Rogue {
         }
     }
 
-    /// Takes what came back: each answer belongs to a request, and they come in the order of the requests.
+    /// Reads the responses. Each must match a request, in request order.
     pub(super) fn read(&mut self, learned: &mut Learned) {
         let came = self.peer.read(usize::MAX);
         let mut rest = &came[..];
@@ -88,7 +88,7 @@ impl Rogue {
     }
 }
 
-/// Produce with acks=0, the one request without an answer.
+/// Whether this is Produce with acks=0, the only request without a response.
 fn is_silent(frame: &[u8]) -> bool {
     let mut reader = Reader::new(frame);
     let Ok(header) = RequestHeader::decode(&mut reader) else { return false };
@@ -96,12 +96,12 @@ fn is_silent(frame: &[u8]) -> bool {
     produce && ProduceRequest::decode(&mut reader, header.api_version).is_ok_and(|request| request.acks == 0)
 }
 
-/// The whole answer is what its API and version say.
+/// The whole response must decode as its API and version.
 fn check_answer(asked: &PendingRequest, frame: &[u8], learned: &mut Learned) {
     let key = ApiKey::try_from(asked.key).expect("what is answered is known");
     let served = supported(key).expect("what is answered is served");
     let is_old = legacy(key).is_some_and(|old| old.contains(asked.version));
-    // A client that asks for too new a version of ApiVersions is told so in the oldest.
+    // An ApiVersions request with an unsupported version gets a version 0 response.
     let version = if served.contains(asked.version) || is_old { asked.version } else { 0 };
     assert!(version == asked.version || key == ApiKey::ApiVersions, "{key:?} v{} was answered", asked.version);
     let asked = InFlight { key, version, correlation_id: asked.correlation };

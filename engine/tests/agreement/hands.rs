@@ -1,4 +1,4 @@
-//! Performs steps through a driver, one at a time, and puts what came of each into words; and looks at what is there.
+//! Runs steps through a driver one at a time, describes each result as text, and lists the resulting files.
 
 use crate::plan::{SLOTS, Step};
 use engine::io::sim::{Seen, SimWorld};
@@ -6,7 +6,7 @@ use engine::io::{Driver, FileId, Op, OpCompletion, Owner, Token};
 use engine::mem::{Buf, Slice};
 use std::path::{Path, PathBuf};
 
-/// Turns of a millisecond at most that one operation may take.
+/// The timeout of one operation, in turns of at most a millisecond.
 const TURNS_MAX: u32 = 60_000;
 
 pub(crate) struct Hands {
@@ -38,13 +38,13 @@ impl Hands {
         panic!("an op never completed");
     }
 
-    /// What came of a step, for comparison: `ok` with its answer, or the errno.
+    /// Runs a step and returns its result for comparison: `ok` with its value, or the errno.
     pub(crate) fn perform(&mut self, step: &Step) -> String {
         let Some(op) = self.op(step) else { return "ok: nothing is open there".to_owned() };
         let OpCompletion { result, op, .. } = self.run(op);
         let count = match result {
             Ok(count) => count,
-            // POSIX allows either for a folder that is not empty: ext4 says this, xfs says that.
+            // POSIX allows either EEXIST or ENOTEMPTY for a non-empty directory, and ext4 and xfs differ.
             Err(error) if matches!(step, Step::Rename { .. }) && error.raw_os_error() == Some(libc::EEXIST) => {
                 return format!("errno {:?}", Some(libc::ENOTEMPTY));
             }
@@ -62,7 +62,7 @@ impl Hands {
         }
     }
 
-    /// The op of a step; `None` where it has no file.
+    /// The op for a step, or `None` if its slot has no open file.
     fn op(&mut self, step: &Step) -> Option<Op> {
         Some(match *step {
             Step::Open { slot, path, mode } => {
@@ -96,13 +96,13 @@ impl Hands {
     }
 }
 
-/// Bytes as runs of equal ones.
+/// Run-length encodes bytes as text.
 fn in_runs(bytes: &[u8]) -> String {
     let runs = bytes.chunk_by(|one, next| one == next);
     runs.map(|run| format!("{}x{:02x} ", run.len(), run[0])).collect()
 }
 
-/// What is below a folder of a real disk, as the simulated one names it.
+/// The contents of a real directory tree, named as on the simulated disk.
 pub(crate) fn see(root: &Path) -> Seen {
     let mut seen = Seen::new();
     let sim_root = PathBuf::from(crate::SIM_ROOT);

@@ -1,6 +1,6 @@
-//! The simulated disk and real ones agree: the same operations give the same answers, errors, contents and listings on the
-//! simulated disk, on io_uring and on system calls; and after a power cut at any point, what a real ext4 or xfs holds is one
-//! of the states that the simulated disk allows. Where this fails, every crash that was simulated proved less than it said.
+//! Checks the simulated disk against real ones. The same operations must give the same results, errors, contents and
+//! listings on the simulated disk, io_uring and plain system calls. After a power cut at any point, a real ext4 or xfs
+//! must be in a state that the simulated disk allows. The simulator's crash tests rely on this.
 //!
 //! The power cut is `FS_IOC_SHUTDOWN` without flushing the journal, on a file system on a loop device; it needs root, and
 //! for xfs `mkfs.xfs`. What is missing counts as a skip, and the rest runs.
@@ -22,9 +22,9 @@ use loopdisk::{Disk, FileSystem};
 use plan::{Step, plan};
 use std::path::Path;
 
-/// Sequences without an argument: seconds, not minutes.
+/// The default number of sequences, which takes seconds.
 const SEEDS: u64 = 4;
-/// The same without cuts, which take milliseconds.
+/// The default number of sequences without power cuts, which take milliseconds each.
 const SEEDS_WITHOUT_CUT: u64 = 150;
 /// Where the operations happen on a simulated disk.
 const SIM_ROOT: &str = "/r";
@@ -36,7 +36,7 @@ fn seeds(few: u64) -> std::ops::Range<u64> {
     first..first + number("RINGLOG_AGREEMENT_SEEDS").unwrap_or(few)
 }
 
-/// A simulated disk after these operations, and what they answered.
+/// A simulated disk after these operations, and their results.
 fn simulated(seed: u64, steps: &[Step]) -> (SimWorld, Vec<String>) {
     let world = SimWorld::new(seed);
     world.write_file(Path::new(SIM_ROOT).join(plan::KEEP), b"").expect("an empty disk takes it");
@@ -45,7 +45,7 @@ fn simulated(seed: u64, steps: &[Step]) -> (SimWorld, Vec<String>) {
     (world, answers)
 }
 
-/// A driver of the kernel's: by turns, so that both are seen.
+/// A real driver. Callers alternate `uring`, so that both are tested.
 fn real_driver(uring: bool) -> Box<dyn Driver> {
     if uring && skips::require(skips::Need::IoUring) {
         Box::new(UringDriver::new().expect("io_uring is available"))
@@ -54,7 +54,7 @@ fn real_driver(uring: bool) -> Box<dyn Driver> {
     }
 }
 
-/// Performs the same steps on a real folder that has what the simulated one has.
+/// Runs the same steps in a real directory with the same initial contents as the simulated one.
 fn real(root: &Path, uring: bool, steps: &[Step]) -> Vec<String> {
     std::fs::create_dir(root).expect("new");
     let kept = std::fs::File::create(root.join(plan::KEEP)).expect("new");
@@ -67,7 +67,7 @@ fn listed(steps: &[Step]) -> String {
     steps.iter().enumerate().map(|(at, step)| format!("{at:3} {step:?}\n")).collect()
 }
 
-/// Compares answer by answer.
+/// Compares the results step by step.
 fn same_answers(what: &str, steps: &[Step], real: &[String], simulated: &[String]) {
     for (at, (real, simulated)) in real.iter().zip(simulated).enumerate() {
         let done = &steps[..=at];
@@ -110,7 +110,7 @@ fn mount(kind: FileSystem) -> Option<Disk> {
     skips::require(need).then(|| Disk::make_sized(parent, kind, size_bytes).expect("the machine can mount it"))
 }
 
-/// Cuts the power after every prefix of every sequence; says how many cuts that were.
+/// Cuts the power after every prefix of every sequence, and returns the number of cuts.
 fn cut_everywhere(kind: FileSystem) -> Option<u64> {
     let disk = mount(kind)?;
     let mut cuts = 0;
@@ -147,7 +147,7 @@ fn what_a_power_cut_leaves_on_xfs_is_allowed() {
     assert_ne!(cut_everywhere(FileSystem::Xfs), Some(0));
 }
 
-/// The control: a disk that was not asked to keep a thing is not said to have to lose it, and one that was asked must.
+/// The control: unsynced data may or may not survive a power cut, and synced data must.
 #[test]
 fn the_question_can_be_answered_with_no() {
     let Some(disk) = mount(FileSystem::Ext4) else { return };

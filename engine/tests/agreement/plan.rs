@@ -1,14 +1,14 @@
-//! Sequences of operations from seeds: few names and few handles, so that they meet, and everything that the engine does to
-//! files. Deliberately absent: operations side by side (their order is the kernel's), and a folder that is moved into itself.
+//! Seeded sequences of all the file operations that the engine uses, with few names and handles so that they collide.
+//! Deliberately omitted: concurrent operations, whose order the kernel decides, and moving a directory into itself.
 
 use engine::io::OpenMode;
 use engine::io::sim::Rng;
 
-/// A file that is there, durably, before the first step.
+/// A file that exists durably before the first step.
 pub(crate) const KEEP: &str = "keep";
 /// Steps of one sequence.
 const STEPS: u64 = 22;
-/// Files that are open at once at most.
+/// The most files that are open at once.
 pub(crate) const SLOTS: usize = 3;
 const BLOCK: u64 = 4096;
 
@@ -82,7 +82,7 @@ fn open(rng: &mut Rng, direct: &mut [bool; SLOTS], slot: usize) -> Step {
 /// How many of the last steps of [`one_durable_file`] are its syncs.
 pub(crate) const SYNCS: usize = 2;
 
-/// A file that must be there whole after a power cut.
+/// Writes a file that must survive a power cut intact.
 pub(crate) fn one_durable_file() -> Vec<Step> {
     vec![
         Step::Open { slot: 0, path: "a", mode: OpenMode::CreateDirect },

@@ -1,4 +1,4 @@
-//! Connections that a node opens: as good as accepted ones, and told apart where they fail.
+//! Outgoing connections must behave like accepted ones, and their failures must be distinguishable.
 
 use crate::rig::Rig;
 use engine::io::{ConnId, Op, RecvInto};
@@ -14,7 +14,7 @@ crate::on_every_driver!(
     a_cancelled_connect_is_interrupted,
 );
 
-/// Far enough for whatever answers.
+/// A deadline long enough for any reachable peer.
 const SOON_MS: u64 = 10_000;
 
 fn connect(rig: &Rig, to: SocketAddr, within_ms: u64) -> Op {
@@ -45,7 +45,7 @@ fn both_ends_are_the_same_kind(rig: &mut Rig) {
         send(rig, from, b"how are you?");
         assert_eq!(fill(rig, to, 12), b"how are you?");
     }
-    // More than fits between them, so that each has to wait for the other.
+    // More than the socket buffers hold, so that each side has to wait for the other.
     let bytes: Vec<u8> = (0..8 << 20).map(|at: usize| (at * 7 + at / 251) as u8).collect();
     let sent = rig.submit(Op::Send { conn: ours, bufs: vec![Slice::from(bytes.clone())] });
     assert!(fill(rig, theirs, bytes.len()) == bytes, "every byte, in order");

@@ -1,4 +1,4 @@
-//! Datagrams: whole, with who sent them, to which address, and what the network said of congestion; several an op.
+//! Datagrams arrive intact, with their source, destination and ECN mark. One operation can carry several.
 
 use crate::rig::Rig;
 use engine::io::{DATAGRAM_ROOM, Datagrams, Ecn, Op, OpCompletion, SharedDatagrams, SteeringByte, Token, UdpId};
@@ -42,7 +42,7 @@ fn waiting(socket: UdpId) -> Op {
     Op::UdpRecv { socket, buf: Buf::with_capacity(DATAGRAM_ROOM), datagrams: None }
 }
 
-/// The datagrams of one receive, and what is said of them.
+/// The datagrams of one receive, and their metadata.
 fn received((count, op): (u32, Op)) -> (Vec<Vec<u8>>, Datagrams) {
     let Op::UdpRecv { buf, datagrams: Some(datagrams), .. } = op else { panic!("{op:?} came back for a receive") };
     assert_eq!(buf.len(), count as usize);
@@ -56,7 +56,7 @@ fn recv(rig: &mut Rig, socket: UdpId) -> (Vec<Vec<u8>>, Datagrams) {
     received(rig.ok(waiting(socket)))
 }
 
-/// So many datagrams, sorted: the network keeps no order.
+/// Receives `count` datagrams and sorts them, because the network may reorder them.
 fn recv_all(rig: &mut Rig, socket: UdpId, count: usize) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
     while all.len() < count {
@@ -66,7 +66,7 @@ fn recv_all(rig: &mut Rig, socket: UdpId, count: usize) -> Vec<Vec<u8>> {
     all
 }
 
-/// Waits for any of `tokens` and takes it out.
+/// Waits for any of `tokens`, and removes it from the list.
 fn first_of(rig: &mut Rig, tokens: &mut Vec<Token>) -> (Token, OpCompletion) {
     for _ in 0..20_000 {
         for (index, token) in tokens.iter().enumerate() {
@@ -94,7 +94,7 @@ fn what_is_sent_arrives_whole(rig: &mut Rig) {
         let (whole, what) = recv(rig, b);
         assert_eq!(whole, [b"how are you?"]);
         assert_eq!((what.peer, what.local, what.ecn), (a_at, Some(b_at.ip()), ecn));
-        // An answer leaves from the address that was asked.
+        // A reply is sent from the address that received the request.
         send(rig, b, Datagrams { local: what.local, ecn, ..to(what.peer, 1200) }, &[b"fine"]);
         let (whole, what) = recv(rig, a);
         assert_eq!((whole, what.peer, what.ecn), (vec![b"fine".to_vec()], b_at, ecn));
@@ -113,7 +113,7 @@ fn numbered(count: usize) -> Vec<u8> {
 fn many_leave_in_one_op(rig: &mut Rig) {
     let (a, _) = bind(rig, ANYWHERE);
     let (b, b_at) = bind(rig, ANYWHERE);
-    // The second is more than one system call takes.
+    // The second batch is too large for one system call.
     let (few, many) = (numbered(30), numbered(140));
     for pieces in [vec![&few[..5000], &few[5000..5001], &few[5001..]], vec![&many[..]]] {
         send(rig, a, to(b_at, 1200), &pieces);
@@ -157,7 +157,7 @@ fn a_cancelled_receive_of_datagrams_gives_its_buffer_back(rig: &mut Rig) {
     let done = rig.wait(token);
     assert_eq!(done.result.expect_err("it was cut short").kind(), ErrorKind::Interrupted);
     assert!(matches!(done.op, Op::UdpRecv { buf, .. } if buf.is_empty() && buf.capacity() >= DATAGRAM_ROOM));
-    // The socket is as good as before.
+    // The socket still works.
     send(rig, socket, to(address, 1200), &[b"to myself"]);
     assert_eq!(recv(rig, socket).0, [b"to myself"]);
     close(rig, &[socket]);
@@ -239,7 +239,7 @@ fn a_byte_says_which_of_them_gets_a_datagram(rig: &mut Rig) {
     close(rig, &sockets);
 }
 
-/// Over loopback, what the kernel was given in one piece arrives in one. The simulated network joins by chance.
+/// Over loopback, datagrams that are sent in one call arrive together. The simulated network coalesces at random.
 fn a_socket_that_has_received_sends_as_before(rig: &mut Rig) {
     let ((a, a_at), (b, b_at)) = (bind(rig, ANYWHERE), bind(rig, ANYWHERE));
     let [fresh, used] = [(a, b, b_at), (b, a, a_at)].map(|(from, socket, address)| {

@@ -1,4 +1,5 @@
-//! The end of a driver with ops under way: the kernel lets go of memory before anybody else gets it, and connections end.
+//! Dropping a driver with operations in flight: the kernel must release buffers before they are reused, and connections
+//! must close.
 
 use crate::rig::{Peer, Rig};
 use engine::io::{Op, OpenMode, RecvInto};
@@ -25,7 +26,7 @@ fn memory_of_a_dropped_driver_is_not_written_to(rig: &mut Rig) {
     rig.linger();
     let peers: Vec<Peer> = connected.into_iter().map(|(_, peer)| peer).collect();
     rig.drop_driver();
-    // Whoever asks for memory now gets what the receives had.
+    // These allocations may reuse the memory of the pending receives.
     let mut mine: Vec<Buf> = (0..80).map(|_| Buf::with_capacity(ROOM)).collect();
     mine.iter_mut().for_each(|buf| buf.extend_from_slice(&[0xAA; ROOM]));
     for peer in &peers {
@@ -47,7 +48,7 @@ fn a_dropped_driver_has_written_or_not(rig: &mut Rig) {
     rig.turn();
     let path = rig.path("ends");
     rig.drop_driver();
-    // What was freed is used for something else, which must not end up in the file.
+    // Reuse the freed memory. These bytes must not end up in the file.
     let mine: Vec<_> = (0..BLOCKS).map(|_| Slice::copy_of(&[0xEE; BLOCK])).collect();
     let written = std::fs::read(path).expect("it was made");
     for (index, block) in written.chunks(BLOCK).enumerate() {

@@ -1,4 +1,4 @@
-//! Files: what is written is read back, names change, errors are the kernel's.
+//! File operations: writes are read back, renames work, and errors match the kernel's.
 
 use crate::rig::Rig;
 use engine::io::{DirEntry, Op, OpenMode};
@@ -142,12 +142,12 @@ fn folders_and_names(rig: &mut Rig) {
     assert_eq!(rig.err(small(7)), libc::EFBIG);
     let (_, op) = rig.ok(small(8));
     assert!(matches!(&op, Op::ReadSmall { bytes, .. } if bytes == b"folder/c"), "{op:?}");
-    // What is there already is not replaced where a new name is asked for.
+    // Creating a new name must not replace an existing file.
     let (a, b, new) = (folder.join("a"), folder.join("b"), folder.join("new"));
     assert_eq!(rig.err(Op::RenameNew { from: b.clone(), to: a }), libc::EEXIST);
     rig.ok(Op::RenameNew { from: b.clone(), to: new.clone() });
     rig.ok(Op::RenameNew { from: new, to: b });
-    // A whole folder moves with what is in it, as when a topic is deleted.
+    // A directory is renamed with its contents, as when a topic is deleted.
     let (from, to) = (folder.clone(), rig.path("moved"));
     rig.ok(Op::Rename { from, to: to.clone() });
     for name in ["a", "b"] {

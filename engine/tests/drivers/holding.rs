@@ -1,5 +1,5 @@
-//! Files that a driver holds: a ring lives on after a killed process until its last op has ended, and a lock on a held
-//! file with it. Here the process lives, so the file's own descriptor is closed instead.
+//! After a process is killed, its ring lives on until the last operation ends, and so does the lock on a file that the
+//! ring holds. These tests close the file's descriptor instead of killing the process.
 
 use crate::rig::Rig;
 use engine::io::{Op, OpenMode};
@@ -21,9 +21,9 @@ fn locked(rig: &Rig) -> (File, File) {
 fn a_held_lock_outlives_its_descriptor(rig: &mut Rig) {
     let (file, other) = locked(rig);
     rig.driver.hold(&[Arc::new(file)]).expect("a ring takes files");
-    // Our descriptor is closed; the ring's reference keeps the lock.
+    // The descriptor is closed, but the ring's reference keeps the lock.
     assert!(other.try_lock().is_err(), "the lock went with our descriptor");
-    // And it does its work with files registered.
+    // The driver still works while files are registered.
     let (file, _) = rig.open("held", OpenMode::Write);
     assert_eq!(rig.write(file, 0, &[Slice::from_static(b"abc")]), 3);
     assert_eq!(rig.read(file, 0, 10), b"abc");
@@ -34,7 +34,7 @@ fn a_held_lock_ends_with_the_driver(rig: &mut Rig) {
     let (file, other) = locked(rig);
     rig.driver.hold(&[Arc::new(file)]).expect("a ring takes files");
     rig.drop_driver();
-    // The kernel takes its time to end a ring.
+    // The kernel tears down a ring asynchronously.
     let end = Instant::now() + Duration::from_secs(60);
     while other.try_lock().is_err() {
         assert!(Instant::now() < end, "the lock outlives the driver");

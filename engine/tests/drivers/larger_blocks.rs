@@ -1,4 +1,4 @@
-//! A device whose blocks are larger than ours refuses our direct reads. What was written there is read all the same.
+//! A device with larger blocks than Ringlog's rejects its direct reads. The data must still be readable.
 
 use crate::rig::Rig;
 use engine::io::{Op, OpenMode};
@@ -6,7 +6,7 @@ use engine::mem::{BLOCK, Slice};
 
 crate::on_every_real_driver!(what_no_direct_read_gets_the_page_cache_gives);
 
-/// Every device answers EINVAL to a direct read from its second byte on, as one with larger blocks does to a read of one of ours.
+/// A direct read at offset 1 fails with EINVAL on every device, as an aligned read does on one with larger blocks.
 fn what_no_direct_read_gets_the_page_cache_gives(rig: &mut Rig) {
     let (file, _) = rig.open("refused", OpenMode::CreateDirect);
     rig.write(file, 0, &[Slice::copy_of(&[b'a'; BLOCK]), Slice::copy_of(&[b'b'; BLOCK])]);

@@ -1,5 +1,5 @@
-//! One behaviour for every driver: the same cases over `uring`, `tokio-uring`, `glommio`, `posix` and `sim`. If a case fails on one of them, code
-//! that was tested on the others does something else in production or under the simulator.
+//! Runs the same cases on `uring`, `tokio-uring`, `glommio`, `posix` and `sim`. If the drivers differ, code that was
+//! tested on one behaves differently in production or under the simulator.
 //!
 //! Where the kernel refuses io_uring, the cases of the ring drivers count as skips.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]

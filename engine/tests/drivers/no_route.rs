@@ -1,4 +1,4 @@
-//! An address that no way leads to is told apart from one where nobody listens.
+//! An unreachable address must be distinguishable from a refused connection.
 
 use crate::rig::Rig;
 use engine::io::Op;
@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 
 crate::on_every_real_driver!(no_way_leads_there);
 
-/// In a network of this thread's own, where not even loopback is up.
+/// Runs in the thread's own network namespace, where even loopback is down.
 fn no_way_leads_there(rig: &mut Rig) {
     if !skips::require(skips::Need::NetworkNamespace) {
         return;

@@ -1,10 +1,10 @@
-//! A kernel that refuses io_uring is told apart from one that has none, so that `--io auto` can say why.
+//! A kernel that forbids io_uring must be distinguishable from one that lacks it, so that `--io auto` can say why.
 
 use engine::io::uring::{UringDriver, UringRefused};
 use engine::{Engine, Error, IoMode, Wait};
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch};
 
-/// io_uring_setup on every 64-bit architecture that Linux got it on at once.
+/// The number of io_uring_setup, which the 64-bit architectures share.
 const IO_URING_SETUP: i64 = 425;
 
 fn under_filter(errno: u32) -> UringRefused {
@@ -21,7 +21,7 @@ pub(crate) fn refusing<T: Send + 'static>(number: i64, errno: u32, run: fn() -> 
     let rules = [(number, Vec::new())].into();
     let filter = SeccompFilter::new(rules, SeccompAction::Allow, SeccompAction::Errno(errno), arch);
     let program: BpfProgram = filter.expect("a valid filter").try_into().expect("it compiles");
-    // The filter binds the thread that installs it, and the threads that it starts.
+    // The filter applies to the thread that installs it, and to the threads that it starts.
     let refused = move || {
         seccompiler::apply_filter(&program).expect("the kernel takes filters");
         run()

@@ -1,4 +1,4 @@
-//! A driver with a folder and a listener to try things on, and the far end of its connections.
+//! The test fixture: a driver with a directory and a listener, and the peer ends of its connections.
 
 use engine::io::glommio::GlommioDriver;
 use engine::io::posix::PosixDriver;
@@ -13,7 +13,7 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Turns of a millisecond at most that anything may take before the case fails.
+/// The timeout of any wait, in turns of at most a millisecond.
 const TURNS_MAX: u32 = 20_000;
 
 pub(crate) struct Rig {
@@ -29,7 +29,7 @@ pub(crate) struct Rig {
     _folder: Option<tempfile::TempDir>,
 }
 
-/// Where somebody listens and takes no more connections, for as long as this lives.
+/// A listener that accepts no more connections for as long as this value lives.
 pub(crate) struct Deaf {
     pub(crate) address: SocketAddr,
     _sockets: Option<(Socket, TcpStream)>,
@@ -49,12 +49,12 @@ impl Rig {
         Rig::unless_refused(UringDriver::new())
     }
 
-    /// `uring` without what came after `kernel`.
+    /// `uring`, without the features added after `kernel`.
     pub(crate) fn uring_for_kernel(kernel: Kernel) -> Option<Rig> {
         Rig::unless_refused(UringDriver::for_kernel(kernel))
     }
 
-    /// `uring`, with sends that are not copied wherever they go.
+    /// `uring`, with zero-copy sends to every destination.
     pub(crate) fn zero_copy() -> Option<Rig> {
         Rig::unless_refused(UringDriver::new().map(|mut driver| {
             driver.zero_copy_everywhere();
@@ -96,7 +96,7 @@ impl Rig {
         Rig { driver, listener, address, root, world: None, next: 0, held: Vec::new(), _folder: Some(folder) }
     }
 
-    /// Drops the driver whatever it is doing, as a shard that fails does.
+    /// Drops the driver with its operations in flight, as a failing shard does.
     pub(crate) fn drop_driver(&mut self) {
         drop(std::mem::replace(&mut self.driver, Box::new(PosixDriver::new().expect("epoll is everywhere"))));
     }
@@ -112,7 +112,7 @@ impl Rig {
         token
     }
 
-    /// One turn: what is done, and then a short park.
+    /// Runs one turn: reaps completions, then parks briefly.
     pub(crate) fn turn(&mut self) {
         self.driver.reap(&mut self.held);
         if self.held.is_empty() {
@@ -156,7 +156,7 @@ impl Rig {
         }
     }
 
-    /// Runs an op that must fail, and says how.
+    /// Runs an op that must fail, and returns the errno.
     pub(crate) fn err(&mut self, op: Op) -> i32 {
         let done = self.run(op);
         let error = done.result.expect_err("the case wants it to fail");
@@ -199,10 +199,10 @@ impl Rig {
         (ConnId(done.result.expect("the connection is there")), peer)
     }
 
-    /// An address of this machine that answers nobody.
+    /// A local address at which connection attempts get no reply.
     pub(crate) fn deaf(&self) -> Deaf {
         let Some(world) = &self.world else {
-            // Its queue has room for one connection, and then drops whoever knocks.
+            // The accept queue has room for one connection. Further attempts are dropped.
             let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("descriptors are left");
             let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
             socket.bind(&loopback.into()).and_then(|()| socket.listen(0)).expect("loopback has a free port");
@@ -256,13 +256,13 @@ impl Peer {
         }
     }
 
-    /// Offers next to no room for what it has not read.
+    /// Shrinks the receive buffer to almost nothing.
     pub(crate) fn take_little(&self) {
         let Peer::Real(stream) = self else { panic!("the simulator has no windows") };
         SockRef::from(stream).set_recv_buffer_size(32 << 10).expect("any size may be asked for");
     }
 
-    /// Everything until the other side closes or breaks off.
+    /// Reads until the other side closes or resets the connection.
     pub(crate) fn read_to_end(&self) -> Vec<u8> {
         let Peer::Real(stream) = self else { panic!("the simulator has no end of its own") };
         stream.set_nonblocking(false).expect("it is a socket");
@@ -271,7 +271,7 @@ impl Peer {
         bytes
     }
 
-    /// As [`Peer::write`], to somebody who may be gone.
+    /// Like [`Peer::write`], but the other side may have closed.
     pub(crate) fn write_if_open(&self, bytes: &[u8]) {
         match self {
             Peer::Real(stream) => {
@@ -298,7 +298,7 @@ impl Peer {
         }
     }
 
-    /// Sends no more.
+    /// Closes the sending direction.
     pub(crate) fn close(&self) {
         match self {
             Peer::Real(stream) => stream.shutdown(Shutdown::Write).expect("it is connected"),

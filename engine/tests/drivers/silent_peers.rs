@@ -1,4 +1,4 @@
-//! A peer that vanishes without a word is noticed by the kernel, also on connections that may stay idle for ever.
+//! TCP keepalive must detect a vanished peer, even on connections that may stay idle forever.
 
 use crate::rig::{Peer, Rig};
 use engine::io::Op;
@@ -10,7 +10,7 @@ fn accepted_sockets_are_kept_alive(rig: &mut Rig) {
     let Peer::Real(stream) = &peer else { panic!("these drivers have real peers") };
     let (ours, theirs) =
         (stream.peer_addr().expect("connected").port(), stream.local_addr().expect("connected").port());
-    // Local address, remote address, state, queues, and the timer: 02 is the one that asks a silent peer.
+    // The columns are local address, remote address, state, queues and timer. Timer 02 is keepalive.
     let table = std::fs::read_to_string("/proc/net/tcp").expect("Linux has it");
     let is_it = |fields: &Vec<&str>| {
         fields[1].ends_with(&format!(":{ours:04X}")) && fields[2].ends_with(&format!(":{theirs:04X}"))

@@ -1,4 +1,4 @@
-//! Sockets: bytes in order, in whatever pieces; back-pressure; the end of a connection, from both sides.
+//! Sockets: in-order delivery with any chunking, back-pressure, and closing from either side.
 
 use crate::rig::{Peer, Rig};
 use engine::io::{ConnId, Op, RecvInto};
@@ -163,7 +163,7 @@ fn a_cancelled_receive_gives_its_buffer_back(rig: &mut Rig) {
     assert_eq!(done.result.expect_err("it was interrupted").kind(), std::io::ErrorKind::Interrupted);
     let Op::Recv { into: RecvInto::Fill(buf), .. } = done.op else { panic!("{:?} came back", done.op) };
     assert_eq!(buf.as_slice(), b"half");
-    // The connection is as good as before.
+    // The connection still works.
     peer.write(b"more");
     assert_eq!(recv_any(rig, conn)[0], b'm');
     rig.ok(Op::Cancel(token));
@@ -191,7 +191,7 @@ fn ids_are_good_until_closed(rig: &mut Rig) {
 }
 
 fn many_connections_receive_at_once(rig: &mut Rig) {
-    // More than there are buffers in a ring of them, each with bytes before anybody looks.
+    // More connections than a buffer ring has buffers, each with data before the first receive.
     let connected: Vec<_> = (0..150).map(|_| rig.connect()).collect();
     let tokens: Vec<_> =
         connected.iter().map(|(conn, _)| rig.submit(Op::Recv { conn: *conn, into: RecvInto::Any })).collect();
@@ -220,7 +220,7 @@ fn urgent_data_starves_no_other_connection(rig: &mut Rig) {
     bytes_come_back_in_order(rig);
 }
 
-/// Out of the driver and back under another id: as from one shard to another.
+/// Releases a connection and adopts it under another id, as when it moves between shards.
 fn a_released_connection_goes_on_elsewhere(rig: &mut Rig) {
     if !rig.driver.hands_over() {
         return println!("{} does not hand connections over", rig.driver.caps().name);
@@ -240,7 +240,7 @@ fn a_released_connection_goes_on_elsewhere(rig: &mut Rig) {
         got.extend(recv_any(rig, conn));
     }
     assert_eq!(got, b"on the way");
-    // What comes later is noticed, too.
+    // Data that arrives later is received too.
     let token = rig.submit(Op::Recv { conn, into: RecvInto::Any });
     rig.linger();
     peer.write(b"later");

@@ -40,7 +40,7 @@ fn a_cancelled_timer_is_interrupted(rig: &mut Rig) {
 fn parking_ends_in_time(rig: &mut Rig) {
     rig.linger();
     let until = rig.driver.now() + Duration::from_millis(10);
-    // A park may end early for no reason, but not for ever.
+    // A park may return spuriously, but not every time.
     for _ in 0..100 {
         if rig.driver.now() >= until {
             return;
@@ -96,7 +96,7 @@ fn wakes_do_not_add_up(rig: &mut Rig) {
     assert!(rig.driver.now() >= start.plus_millis(5), "no wake is left over");
 }
 
-/// Far more at once than a ring has entries, over and over; a driver that went to sleep over one would stay there.
+/// Repeatedly submits far more ops than a ring has entries. A driver that slept through a completion would hang.
 fn no_completion_is_slept_over(rig: &mut Rig) {
     const AT_ONCE: usize = 3000;
     const PARK_MS: u64 = 60_000;

@@ -1,5 +1,5 @@
-//! Sends without the kernel's copy, forced upon loopback, where the kernel copies after all: the buffers come back only once
-//! nobody reads them any more, and the driver learns from the report that it is not worth it.
+//! Zero-copy sends, forced on loopback, where the kernel copies anyway. Buffers must be returned only once the kernel
+//! has finished with them, and the driver must stop using zero-copy when the kernel reports that it copied.
 
 use crate::rig::{Peer, Rig};
 use engine::io::{ConnId, Op, Token};
@@ -19,14 +19,14 @@ fn send(rig: &mut Rig, conn: ConnId) -> Token {
     rig.submit(Op::Send { conn, bufs })
 }
 
-/// A connection whose peer takes little before it reads.
+/// A connection whose peer has a small receive buffer.
 fn connect(rig: &mut Rig) -> (ConnId, Peer) {
     let (conn, peer) = rig.connect();
     peer.take_little();
     (conn, peer)
 }
 
-/// A driver that sends without a copy and a connection to it, or nothing where there is none.
+/// Runs `case` with a zero-copy driver and a connection, unless zero-copy is unavailable.
 fn with_zero_copy(case: impl Fn(&mut Rig, ConnId, Peer)) {
     let Some(mut rig) = Rig::zero_copy() else { return };
     if !skips::require(skips::Need::Linux(6, 1)) {
@@ -57,7 +57,7 @@ fn a_report_of_copies_switches_it_off() {
         let token = send(rig, conn);
         assert!(rig.read_from(&peer, BYTES) == bytes());
         rig.wait(token);
-        // From now on the kernel copies at once, and gives the buffers back before anybody reads.
+        // From now on the kernel copies immediately, and returns the buffers before the peer reads.
         let (other, slow) = connect(rig);
         let token = send(rig, other);
         assert_eq!(rig.wait(token).result.expect("the kernel took it") as usize, BYTES);
@@ -99,7 +99,7 @@ fn a_driver_that_is_dropped_meanwhile_leaves_the_buffers_alone() {
         send(rig, conn);
         rig.linger();
         rig.drop_driver();
-        // Whoever asks for memory now would get what was freed too early.
+        // These allocations would reuse any buffer that was freed too early.
         let scribbles: Vec<_> = (0..64).map(|_| Slice::from(vec![0xEE; BYTES])).collect();
         let expect = bytes();
         let got = peer.read_to_end();

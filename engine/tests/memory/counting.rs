@@ -1,4 +1,4 @@
-//! An allocator that counts what is alive in the whole process, pools and helper threads included.
+//! An allocator that counts the live bytes of the whole process, including pools and helper threads.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -32,7 +32,7 @@ pub(crate) fn alive() -> usize {
     ALIVE.load(Ordering::Relaxed)
 }
 
-/// The most that was alive at a time while `work` ran, beyond what was there before, in bytes.
+/// The peak of live bytes while `work` runs, above what was live before.
 pub(crate) fn peak_of(work: impl FnOnce()) -> usize {
     let before = alive();
     PEAK.store(before, Ordering::Relaxed);

@@ -1,5 +1,5 @@
-//! What a log costs while nobody uses it, counted by the allocator: a shard holds thousands of them. If this breaks, memory grows
-//! with the number of partitions faster than anybody expects.
+//! Measures the memory of an idle log with a counting allocator. A shard holds thousands of logs, so any excess is
+//! multiplied by the number of partitions.
 //!
 //! One test, because the allocator counts for the whole process.
 
@@ -17,11 +17,11 @@ use engine::log::{LogConfig, LogId, LogLimits};
 use rig::Rig;
 use std::path::Path;
 
-/// Logs of the two shards that are compared: what a shard has once for all of them does not count.
+/// The log counts of the two shards that are compared, so that a shard's fixed overhead cancels out.
 const FEW: usize = 50;
 const MANY: usize = 350;
 
-/// What a log may hold while it is idle, in bytes, beside the begun block at its end.
+/// The memory limit of an idle log, in bytes, excluding the partial block at its end.
 const IDLE_MAX: usize = 4 << 10;
 
 /// Bytes of one record's batch.
@@ -39,7 +39,7 @@ fn boot(data: &Path) -> Rig {
     Rig::boot(Box::new(PosixDriver::new().unwrap()), data, &config(), limits())
 }
 
-/// Lets everything happen that happens by itself once nobody writes.
+/// Lets the background work of idle logs finish.
 fn settle(rig: &mut Rig) {
     // In steps: one long wait could pass in a single turn of a thread that is not scheduled.
     (0..10).for_each(|_| rig.pass(limits().idle_ms));
@@ -58,9 +58,9 @@ fn fill(rig: &mut Rig, logs: usize, batches: usize) {
     }
 }
 
-/// Bytes that `logs` logs with so many batches hold, after they were written and after a start that found them.
+/// The bytes held by `logs` logs of `batches` batches each: after writing them, and after a restart.
 fn held(logs: usize, batches: usize) -> [usize; 2] {
-    // In memory where the system has such: what is counted is the same, and thousands of flushes cost nothing there.
+    // Use tmpfs if available. The counts are the same, and thousands of flushes cost nothing there.
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let before = alive();
     let mut rig = boot(folder.path());
@@ -75,8 +75,8 @@ fn held(logs: usize, batches: usize) -> [usize; 2] {
     [written, alive() - before]
 }
 
-/// Retention empties every log in one look. Each removal waits for a checkpoint, which has an entry for each log: one for each
-/// removal adds up to gigabytes with ten thousand logs.
+/// Retention empties every log in one pass. Each deletion waits for a checkpoint, which has an entry per log, so a
+/// checkpoint per deletion would add up to gigabytes with ten thousand logs.
 fn retention_of_all_at_once() {
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let mut rig = Rig::boot(Box::new(PosixDriver::new().unwrap()), folder.path(), &config(), limits());

@@ -1,5 +1,5 @@
-//! What the replay of a journal holds at a time. If this breaks, a broker whose memory limit was lowered after a crash is killed at
-//! every start.
+//! Bounds the peak memory of journal replay. Otherwise, a broker whose memory limit was lowered after a crash would be
+//! killed at every start.
 
 use crate::counting::peak_of;
 use crate::rig::{Rig, UID, block_on, small, stored_batch};

@@ -1,10 +1,10 @@
-//! `cargo xtask agreement SEEDS [FIRST]`: the long run of engine/tests/agreement, which holds the simulated disk against real
-//! ones with a power cut after every operation. Needs root; `check` runs the short one.
+//! `cargo xtask agreement SEEDS [FIRST]`: the long run of engine/tests/agreement, which compares the simulated disk
+//! with real ones after a power cut at every operation. Needs root. `check` does the short run.
 
 use std::path::Path;
 use std::process::Command;
 
-/// Runs `seeds` sequences from `first` on, and shows how many cuts that were.
+/// Runs `seeds` sequences starting at `first`, and prints the number of power cuts.
 pub(crate) fn run(root: &Path, seeds: &str, first: &str) -> Result<(), String> {
     let status = Command::new("cargo")
         .args(["test", "--quiet", "--release", "-p", "engine", "--test", "agreement", "--", "--nocapture"])

@@ -1,4 +1,4 @@
-//! Benches: what the comparison needs beyond the clients, and the watch over the hot path's cost.
+//! Installs the other systems for benchmark comparisons, and checks the hot path for performance regressions.
 
 use crate::check::{run, step};
 use serde_json::Value;
@@ -11,10 +11,10 @@ const NATS: &str = "github.com/nats-io/nats-server/v2@v2.15.2";
 /// The baseline's name among criterion's files.
 const BASELINE: &str = "regress";
 
-/// Groups of the watched benches begin like this.
+/// The name prefix of the benchmark groups that are checked for regressions.
 const WATCHED: &str = "hot_";
 
-/// How often a bench must be slower, one run after the other, before it counts: a shared machine has bad seconds.
+/// The number of consecutive slower runs that count as a regression. A shared machine has brief slowdowns.
 const CONFIRMATIONS: usize = 3;
 
 /// Builds NATS JetStream's server into `.cache/bin`, unless it is there.
@@ -29,7 +29,7 @@ pub(crate) fn install_peers(root: &Path) -> Result<(), String> {
     run(root, "go", &["install", NATS], &[("GOBIN", bin.as_str()), ("GOFLAGS", "-trimpath")])
 }
 
-/// `--save`: keeps what the hot path costs now. Otherwise: fails when a bench got slower than that by more than
+/// With `--save`, records the baseline. Otherwise, fails if a benchmark is slower than the baseline by more than
 /// `threshold_percent`, with 95 % confidence, in each of several runs.
 pub(crate) fn regress(root: &Path, save: bool, threshold_percent: f64) -> Result<(), String> {
     let home = root.join("target/criterion");

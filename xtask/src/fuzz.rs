@@ -1,5 +1,5 @@
-//! `cargo xtask fuzz` and `fuzz-long`: builds the fuzz targets with the compiler's counters, which a stable toolchain can,
-//! and runs them. What they check is said in `testing/fuzz/README.md`.
+//! `cargo xtask fuzz` and `fuzz-long`: builds the fuzz targets with coverage counters on the stable toolchain, and runs
+//! them. `testing/fuzz/README.md` describes what they check.
 
 use std::path::Path;
 use std::process::Command;
@@ -25,7 +25,7 @@ pub(crate) fn guided(root: &Path) -> Result<(), String> {
     run(root, &["all", "--mutations", "20000", "--seed", &crate::simulate::fresh_seed()])
 }
 
-/// All targets in turns of equal time until `executions` inputs were run in all; `rest` may hold `--seed N`.
+/// Fuzzes all targets in equal time slices, for `executions` inputs in total. `rest` may include `--seed N`.
 pub(crate) fn long(root: &Path, executions: &str, rest: &[&str]) -> Result<(), String> {
     run(root, &[&["all", "--executions", executions], rest].concat())
 }
@@ -33,7 +33,7 @@ pub(crate) fn long(root: &Path, executions: &str, rest: &[&str]) -> Result<(), S
 fn run(root: &Path, args: &[&str]) -> Result<(), String> {
     let mut cargo = Command::new("cargo");
     cargo.current_dir(root).env("RUSTFLAGS", COUNTERS);
-    // With a target named, the flags do not reach build scripts and macros, which nobody would give counters.
+    // With an explicit `--target`, the flags do not apply to build scripts and macros, which have no coverage runtime.
     finish(cargo.args(["run", "--quiet", "-p", "fuzz", "--profile", "fuzz", "--target", &host()?, "--"]).args(args))
 }
 

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Those of node/tests/hostile that print figures, one process each and one after the other: each would be the other's noise.
+/// The tests of node/tests/hostile that print measurements. They run one process at a time, so as not to disturb each
+/// other.
 const TESTS: [&str; 4] = ["crowd::", "flood::", "bombs::", "readers::"];
 
-/// Ten thousand connections, and floods of as many seconds as show a leak.
+/// Ten thousand connections, and floods long enough to reveal a leak.
 const LONG: [(&str, &str); 2] = [("RINGLOG_CROWD", "10000"), ("RINGLOG_FLOOD_SECONDS", "10")];
 
 /// Runs them and prints what follows `figure:` in their output.

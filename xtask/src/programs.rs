@@ -14,14 +14,14 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
-/// Programs at a time; each has a thread for every core.
+/// The number of test binaries that run at once. Each has a thread for every core.
 const AT_ONCE: usize = 3;
 
 /// A test binary that runs this long is hung. Its log then names the tests that did not finish.
 const HANG_TIMEOUT: &str = "30m";
 
-/// What cargo is told wherever something of this build is wanted. Always the whole workspace with its tests: for less, cargo would
-/// choose other features of the dependencies, and build them again.
+/// The cargo arguments for every use of this build. It always covers the whole workspace with its tests: for a subset,
+/// cargo would select different dependency features and rebuild.
 const TESTS: [&str; 4] = ["test", "--quiet", "--workspace", "--no-run"];
 
 /// Selects targets whatever their manifests say of `test`. Examples cannot be added: they would be built as tests.
@@ -30,7 +30,7 @@ const ALL_TARGETS: [&str; 4] = ["--lib", "--bins", "--test", "*"];
 /// Where `.ci/run` has `cargo test --workspace` record its skips.
 const CARGO_TEST_SKIPS: &str = "target/cargo-test.skips";
 
-/// Builds the broker that clients meet.
+/// Builds the broker for the client tests.
 pub(crate) fn build_broker(root: &Path) -> Result<(), String> {
     run(root, "cargo", &build_broker_args(), &[])
 }
@@ -68,7 +68,7 @@ fn list(root: &Path) -> PathBuf {
     root.join("target/debug/tests.json")
 }
 
-/// A test program and the folder that cargo would run it in.
+/// A test binary, and the directory that cargo would run it in.
 struct Program {
     name: String,
     path: PathBuf,

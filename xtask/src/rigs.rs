@@ -1,6 +1,6 @@
-//! `cargo xtask rigs`: faults that are real, against the real binary, and the proof that the rigs would notice.
+//! `cargo xtask rigs`: real faults against the real binary, and controls which show that the rigs detect data loss.
 //!
-//! What the faults are and what is checked after them is in `testing/rigs`.
+//! `testing/rigs` defines the faults and the checks after them.
 
 use crate::cargo::{PLANTED_NODE, debug_binary};
 use crate::check::{run, step};
@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 
 /// Each file system that power is cut on.
 const FILE_SYSTEMS: [(&str, Need); 2] = [("ext4", Need::LoopExt4), ("xfs", Need::LoopXfs)];
-/// Loses what was acknowledged in any fault.
+/// A planted bug that loses acknowledged records in any fault.
 const EARLY: &str = "engine: acknowledge before the write";
-/// Loses it in power cuts only.
+/// A planted bug that loses them only in power cuts.
 const UNFLUSHED: &str = "engine: skip the data sync";
-/// Most faults that a planted bug may survive unseen.
+/// A planted bug must be detected within this many faults.
 const CONTROL_TIMES: &str = "60";
 
 /// A few faults of each kind, and the controls.
@@ -47,7 +47,7 @@ pub(crate) fn controls(root: &Path) -> Result<(), String> {
     Rigs { root, program: debug_binary(root, "rigs"), node: planted_node(root) }.controls()
 }
 
-/// The node with planted bugs, in a folder of its own.
+/// Builds the node with planted bugs, in a separate directory.
 pub(crate) fn build_planted(root: &Path) -> Result<(), String> {
     PLANTED_NODE.cargo(root, &programs::build_broker_args(), &[])
 }

@@ -6,7 +6,8 @@ mod deviations;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Every Rust file opens with `//!`, says nothing is left for later, and every unsafe block is where unsafe may live.
+/// Checks that every Rust file starts with `//!`, has no markers of unfinished work, and uses unsafe only where
+/// allowed.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
     let mut wrong = deviations::check(root)?;
     for file in sources(root) {

@@ -147,7 +147,7 @@ fn what_a_power_cut_leaves_on_xfs_is_allowed() {
     assert_ne!(cut_everywhere(FileSystem::Xfs), Some(0));
 }
 
-/// The control: unsynced data may or may not survive a power cut, and synced data must.
+/// Negative control: without its syncs, the real disk must fail the check against a simulated disk that did sync.
 #[test]
 fn the_question_can_be_answered_with_no() {
     let Some(disk) = mount(FileSystem::Ext4) else { return };

@@ -142,7 +142,7 @@ fn folders_and_names(rig: &mut Rig) {
     assert_eq!(rig.err(small(7)), libc::EFBIG);
     let (_, op) = rig.ok(small(8));
     assert!(matches!(&op, Op::ReadSmall { bytes, .. } if bytes == b"folder/c"), "{op:?}");
-    // Creating a new name must not replace an existing file.
+    // `RenameNew` must not replace an existing file.
     let (a, b, new) = (folder.join("a"), folder.join("b"), folder.join("new"));
     assert_eq!(rig.err(Op::RenameNew { from: b.clone(), to: a }), libc::EEXIST);
     rig.ok(Op::RenameNew { from: b.clone(), to: new.clone() });

@@ -112,7 +112,7 @@ impl Rig {
         token
     }
 
-    /// Runs one turn: reaps completions, then parks briefly.
+    /// Runs one turn: reaps completions, and parks briefly if there are none.
     pub(crate) fn turn(&mut self) {
         self.driver.reap(&mut self.held);
         if self.held.is_empty() {

@@ -13,7 +13,7 @@ use crate::{Target, coverage};
 const TURN: Duration = Duration::from_millis(500);
 /// The interval between progress reports in a long run.
 const REPORT: Duration = Duration::from_secs(60);
-/// How many more times an input is mutated before another is picked.
+/// The number of successive mutations of an input before another is picked.
 const DESCENDANTS: usize = 8;
 
 /// The statistics of one target.
@@ -95,7 +95,7 @@ impl Campaign {
         Ok(campaign)
     }
 
-    /// Runs mutated inputs until `time` has passed or `executions` is reached.
+    /// Runs mutated inputs until `time` has passed or `executions` more have run.
     pub fn run_for(&mut self, time: Duration, executions: u64) -> Result<(), String> {
         let begin = Instant::now();
         let end = self.tally.executions.saturating_add(executions);

@@ -1,6 +1,7 @@
-//! lz4 frames. The blocks are lz4_flex's, or for validation and by level of effort lz4's own; the frame around them is read here, because a library that sizes its buffers from
-//! the seven header bytes would give 8 MiB to whoever sends those, and because a frame without its end mark has to be an
-//! error. Written frames are what Kafka's `Lz4BlockOutputStream` writes: independent blocks of 64 KiB, no content checksum.
+//! lz4 frames. Blocks are handled by lz4_flex, or by the reference library for validation and compression levels. The
+//! framing is parsed here, because a library that sizes its buffers from the seven header bytes would allocate 8 MiB
+//! for anyone who sends them, and because a missing end mark must be an error. Written frames match Kafka's
+//! `Lz4BlockOutputStream`: independent blocks of 64 KiB, without a content checksum.
 //!
 //! ```text
 //! frame: 04 22 4D 18 | FLG | BD | content size u64 if FLG.3 | dictionary id u32 if FLG.0 | HC | block* | 00000000 | content hash u32 if FLG.2
@@ -8,8 +9,8 @@
 //! FLG: version 01 in bits 7-6, independent blocks 5, block hashes 4, content size 3, content hash 2, reserved 1, dictionary 0
 //! BD:  block size in bits 6-4: 4 = 64 KiB, 5 = 256 KiB, 6 = 1 MiB, 7 = 4 MiB; HC: second byte of the hash of FLG..HC
 //! ```
-//! All integers are little-endian. Frames that need a dictionary and the legacy format are refused, as Kafka does. Content size and
-//! content hash are passed over, as there: a batch has a checksum of its own.
+//! All integers are little-endian. As in Kafka, dictionary frames and the legacy format are rejected, and the content
+//! size and content hash are skipped: a batch has its own checksum.
 
 use std::io::{self, Read, Write};
 use std::ops::Range;
@@ -23,9 +24,9 @@ use super::{Codec, CompressError};
 const MAGIC: u32 = 0x184D_2204;
 const SKIPPABLE_MAGICS: std::ops::RangeInclusive<u32> = 0x184D_2A50..=0x184D_2A5F;
 const STORED_BIT: u32 = 1 << 31;
-/// Of FLG: blocks do not refer to each other.
+/// FLG bit: blocks do not refer to each other.
 const INDEPENDENT: u8 = 0x20;
-/// Of FLG: the header has the size of the content.
+/// FLG bit: the header includes the content size.
 const CONTENT_SIZE: u8 = 8;
 /// How far back a linked block may point.
 const HISTORY_BYTES: usize = 64 * 1024;
@@ -33,16 +34,16 @@ const HISTORY_BYTES: usize = 64 * 1024;
 const EXPANSION_MAX: usize = 255;
 const EXPANSION_SLACK: usize = 64;
 
-/// Kafka's default, which is not the ninth level of effort there either, but the fast way.
+/// Kafka's default level. As in Kafka, it selects the fast compressor rather than high-compression level 9.
 const LEVEL_FAST: i32 = 9;
-/// The library's highest. Kafka takes levels up to 17; those above the highest are the highest.
+/// The library's highest level. Kafka accepts levels up to 17, which are clamped to this.
 const LEVEL_MAX: i32 = 12;
 
 /// Writes one frame.
 pub(super) enum Writer {
-    /// The fast way.
+    /// The fast compressor.
     Fast(FrameEncoder<Vec<u8>>),
-    /// By level of effort.
+    /// The high-compression encoder, at a given level.
     Level(lz4::Encoder<Vec<u8>>),
 }
 
@@ -70,7 +71,7 @@ impl Writer {
         }
     }
 
-    /// Compressed bytes so far; some of what went in is held back.
+    /// The compressed bytes written so far. Some input may still be buffered.
     pub(super) fn written(&self) -> usize {
         match self {
             Writer::Fast(encoder) => encoder.get_ref().len(),
@@ -89,8 +90,8 @@ impl Writer {
     }
 }
 
-/// Makes the header checksum of a frame that [`Writer`] wrote what messages of magic 0 have: Kafka's first lz4 stream
-/// hashed the magic number as well, and clients of that time insist on it (KAFKA-3160).
+/// Rewrites the header checksum of a frame from [`Writer`] for messages of magic 0. Kafka's first lz4 stream also
+/// hashed the magic number, and clients of that time require that checksum (KAFKA-3160).
 pub(crate) fn break_header_checksum(frame: &mut [u8]) {
     if let Some((head, [checksum, ..])) = frame.split_at_mut_checked(PLAIN_HEADER_LEN) {
         *checksum = (XxHash32::oneshot(0, head) >> 8) as u8;
@@ -100,13 +101,13 @@ pub(crate) fn break_header_checksum(frame: &mut [u8]) {
 /// Magic, FLG and BD: what comes before the checksum in a header that has neither content size nor dictionary.
 const PLAIN_HEADER_LEN: usize = 4 + 2;
 
-/// How much of the format is read.
+/// Which parts of the format are accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
-    /// What Kafka's `Lz4BlockInputStream` reads, and so all of its consumers: one frame of independent blocks. What follows it is
-    /// not looked at.
+    /// What Kafka's `Lz4BlockInputStream`, and therefore its consumers, can read: one frame of independent blocks.
+    /// Trailing bytes are ignored.
     Kafka,
-    /// Linked blocks, frames one behind the other and skippable ones among them, too: the first release stored such batches.
+    /// Also linked blocks, concatenated frames and skippable frames, which release 0.1 accepted and stored.
     Everything,
 }
 
@@ -127,7 +128,7 @@ pub(super) struct Reader<'a> {
     position: usize,
     end: usize,
     reading: Reading,
-    /// Whether the header checksum is what the format says; see [`break_header_checksum`].
+    /// Whether the header checksum is verified; see [`break_header_checksum`].
     is_header_checked: bool,
 }
 
@@ -136,7 +137,7 @@ impl<'a> Reader<'a> {
         Reader { rest: input, frame: None, buffer: Vec::new(), position: 0, end: 0, reading, is_header_checked: true }
     }
 
-    /// Of frames in messages of magic 0, whose header checksum says nothing.
+    /// A reader for messages of magic 0, whose header checksum is ignored.
     pub(super) fn of_magic_0(input: &'a [u8]) -> Self {
         Reader { is_header_checked: false, ..Reader::new(input, Reading::Everything) }
     }
@@ -157,7 +158,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Makes the next block ready; one step of header, block or end mark.
+    /// Advances by one frame header, block or end mark.
     fn step(&mut self) -> Result<(), CompressError> {
         let Some(frame) = self.frame.take() else {
             self.frame = self.frame_header()?;
@@ -212,13 +213,13 @@ impl<'a> Reader<'a> {
         }))
     }
 
-    /// Kafka takes a stored block without bytes for the end, too.
+    /// Kafka also treats an empty uncompressed block as the end mark.
     fn is_end_mark(&self, word: u32) -> bool {
         word == 0 || (word == STORED_BIT && self.reading == Reading::Kafka)
     }
 
-    /// Where the next block of at most `room` bytes goes. Linked blocks are laid one behind the other, and the history moves
-    /// to the front only once the buffer is used up, so that a stream of tiny blocks does not cost 64 KiB of copying each.
+    /// The position for the next block of at most `room` bytes. Linked blocks are stored consecutively, and the history
+    /// moves to the front only when the buffer is full, so that tiny blocks do not cost a 64 KiB copy each.
     fn place(&mut self, room: usize, frame: &Frame) -> usize {
         if !frame.linked {
             return 0;
@@ -247,7 +248,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Takes the block that begins with `word`.
+    /// Consumes the block whose length field is `word`.
     fn packed_block(&mut self, word: u32, frame: &Frame) -> Result<Block<'a>, CompressError> {
         let len = (word & !STORED_BIT) as usize;
         if len > frame.block_bytes_max {
@@ -260,7 +261,7 @@ impl<'a> Reader<'a> {
         Ok(Block { bytes, stored: word & STORED_BIT != 0 })
     }
 
-    /// As [`unpack`], behind the `end` bytes of earlier frames.
+    /// Like [`unpack`] for one frame, writing after the `end` bytes of earlier frames.
     fn unpack_frame(&mut self, frame: &Frame, out: &mut [u8], mut end: usize) -> Result<usize, CompressError> {
         let begin = end;
         loop {
@@ -277,7 +278,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over a frame without looking into its blocks; the word that ended it, if there was one.
+    /// Skips a frame without decoding its blocks, and returns the word that ended it, if any.
     fn pass_frame(&mut self) -> Result<Option<u32>, CompressError> {
         let Some(frame) = self.frame_header()? else { return Ok(None) };
         loop {
@@ -289,7 +290,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over the content hash, and over what follows unless it is another frame.
+    /// Skips the content hash, and any trailing bytes that are not another frame.
     fn finish_frame(&mut self, frame: &Frame) -> Result<(), CompressError> {
         if frame.has_content_hash {
             self.take(4)?;
@@ -324,7 +325,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A block as it travels.
+/// An encoded block.
 struct Block<'a> {
     bytes: &'a [u8],
     /// Not compressed.
@@ -332,7 +333,7 @@ struct Block<'a> {
 }
 
 impl Block<'_> {
-    /// Most bytes that it can be.
+    /// An upper bound on its decompressed size.
     fn room(&self, frame: &Frame) -> usize {
         let len = self.bytes.len();
         if self.stored { len } else { (len * EXPANSION_MAX + EXPANSION_SLACK).min(frame.block_bytes_max) }
@@ -395,7 +396,7 @@ fn has_zero_offset(block: &[u8]) -> bool {
     false
 }
 
-/// All plain bytes of `input`, straight into `out`; an error where they are more, too.
+/// Decompresses all of `input` directly into `out`. Fails if the output does not fit.
 pub(super) fn unpack(input: &[u8], out: &mut [u8]) -> Result<usize, CompressError> {
     let mut reader = Reader::new(input, Reading::Everything);
     let mut end = 0;
@@ -412,20 +413,20 @@ fn begins_a_frame(bytes: &[u8]) -> bool {
     magic.is_some_and(|magic| magic == MAGIC || SKIPPABLE_MAGICS.contains(&magic))
 }
 
-/// Whether `input` is, by its outline, one frame of independent blocks and nothing that could be another: a look at each block's
-/// length, nothing is decompressed. Then it does not matter for whom it is read.
+/// Whether `input` is a single frame of independent blocks, with no further frame. Reads only the block lengths. Such
+/// input decodes the same in both reading modes.
 pub(super) fn is_one_frame(input: &[u8]) -> bool {
     let mut reader = Reader::new(input, Reading::Kafka);
     reader.pass_frame() == Ok(Some(0)) && !begins_a_frame(reader.rest)
 }
 
-/// What [`Writer`] begins a frame with.
+/// The frame header that [`Writer`] writes.
 const HEADER: [u8; PLAIN_HEADER_LEN + 1] = [0x04, 0x22, 0x4D, 0x18, 0x60, 0x40, 0x82];
 
 /// Bytes of a block that [`Writer`] writes.
 const BLOCK_BYTES: usize = 64 * 1024;
 
-/// As [`compress`](super::compress), behind `out` and with the hash table of an earlier call.
+/// Like [`compress`](super::compress), but appends to `out` and reuses the hash table of an earlier call.
 pub(super) fn pack(input: &[u8], out: &mut Vec<u8>, table: &mut CompressTable) {
     out.extend_from_slice(&HEADER);
     for chunk in input.chunks(BLOCK_BYTES) {
@@ -503,7 +504,7 @@ mod tests {
         assert_eq!(read(&lz4_flex::block::compress(&plain), Reading::Kafka), Some(plain.len()));
     }
 
-    /// Words in no order, so that looking longer finds more.
+    /// Words in random order, so that higher levels find more matches.
     fn text() -> Vec<u8> {
         let mut state = 1_u32;
         let mut next = || {

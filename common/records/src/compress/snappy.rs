@@ -1,10 +1,10 @@
-//! snappy as Kafka's clients send it: blocks in the xerial framing of snappy-java, or, from librdkafka's older releases and
-//! some others, one raw block without any framing. We read both and write the former.
+//! Snappy as Kafka's clients send it: blocks in the xerial framing of snappy-java, or one raw block without framing, as
+//! from older librdkafka releases and some other clients. Both are read, and xerial is written.
 //!
 //! ```text
 //! xerial: 82 'S' 'N' 'A' 'P' 'P' 'Y' 00 | version i32 | lowest compatible version i32 | ( block length i32 | raw block )*
 //! ```
-//! All integers are big-endian. A header may stand again where a block length is expected: concatenated streams are one.
+//! All integers are big-endian. A header may repeat in place of a block length, so streams can be concatenated.
 
 use std::io::{self, Read};
 
@@ -48,14 +48,14 @@ fn compress_block(encoder: &mut snap::raw::Encoder, chunk: &[u8], block: &mut [u
     encoder.compress(chunk, block).expect("the buffer holds the worst case")
 }
 
-/// Decodes block by block; a block's declared size is believed only as far as its bytes and the cap justify.
+/// Decodes block by block. A block's declared size must be plausible for its length, and within the cap.
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
     framed: bool,
     block: Vec<u8>,
     position: usize,
     end: usize,
-    /// A block that is too large to be there as a whole.
+    /// A block that is too large to decompress at once.
     large: Option<LargeBlock<'a>>,
     left_bytes: usize,
     cap_bytes: usize,

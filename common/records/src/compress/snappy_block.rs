@@ -1,5 +1,5 @@
-//! One raw block of snappy, decoded in pieces. librdkafka makes a whole batch one block, however much it is, and the library
-//! decodes a block only as a whole.
+//! Decodes one raw snappy block incrementally. librdkafka writes a batch of any size as one block, and the snappy
+//! library can only decode a block all at once.
 //!
 //! ```text
 //! block:   plain length varint | element*
@@ -9,8 +9,8 @@
 //!   2 copy     length - 1 in bits 7-2 | offset u16
 //!   3 copy     length - 1 in bits 7-2 | offset u32
 //! ```
-//! All integers are little-endian. A copy may reach back as far as the block goes; encoders look back 64 KiB, some further. Here
-//! it is [`HISTORY_BYTES`].
+//! All integers are little-endian. The format lets a copy refer to any earlier byte of the block, but most encoders
+//! look back only 64 KiB. This decoder supports [`HISTORY_BYTES`].
 
 use super::{Codec, CompressError, HELD_BYTES};
 use std::cell::Cell;
@@ -28,21 +28,21 @@ thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// See the module. It holds [`HELD_BYTES`].
+/// An incremental decoder for one block. It holds [`HELD_BYTES`] of memory.
 pub(super) struct LargeBlock<'a> {
-    /// Elements to come.
+    /// The elements not yet decoded.
     rest: &'a [u8],
-    /// Plain bytes to come.
+    /// The decompressed bytes remaining.
     left: usize,
-    /// Bytes of a literal to come.
+    /// The bytes remaining in the current literal.
     literal: usize,
-    /// The last plain bytes; from `position` on they have not been handed out.
+    /// The most recent output. The bytes from `position` on have not been returned yet.
     window: Vec<u8>,
     position: usize,
 }
 
 impl<'a> LargeBlock<'a> {
-    /// `block` says that it is `plain_len` bytes.
+    /// `plain_len` is the decompressed size that `block` declares.
     pub(super) fn new(block: &'a [u8], plain_len: usize) -> Self {
         let varint_len = block.iter().take_while(|byte| **byte >= 0x80).count() + 1;
         let rest = block.get(varint_len..).unwrap_or_default();
@@ -52,7 +52,7 @@ impl<'a> LargeBlock<'a> {
         LargeBlock { rest, left: plain_len, literal: 0, window, position: 0 }
     }
 
-    /// The next plain bytes; none at the end.
+    /// Reads the next decompressed bytes. Returns 0 at the end.
     pub(super) fn read(&mut self, out: &mut [u8]) -> Result<usize, CompressError> {
         if self.position == self.window.len() {
             self.decode()?;
@@ -64,7 +64,7 @@ impl<'a> LargeBlock<'a> {
         Ok(count)
     }
 
-    /// Decodes a piece behind the history.
+    /// Decodes the next chunk into the window, after the history.
     fn decode(&mut self) -> Result<(), CompressError> {
         let old = self.window.len().saturating_sub(HISTORY_BYTES);
         self.window.drain(..old);
@@ -105,7 +105,7 @@ impl<'a> LargeBlock<'a> {
         let Some(from) = self.window.len().checked_sub(offset).filter(|_| offset > 0) else {
             return Err(corrupt("a copy reaches too far back"));
         };
-        // A copy may reach into itself: then it repeats what it has made.
+        // A copy may overlap its own output, which repeats the pattern.
         let mut made = 0;
         while made < len {
             let step = (len - made).min(offset + made);
@@ -203,7 +203,7 @@ mod tests {
         let first = plain(10);
         let near = read(&block(74, 10, &[(64, 1)]), 74, 7).unwrap();
         assert!(near[..10] == first && near[10..].iter().all(|byte| *byte == first[9]));
-        // The literal alone is more than is held: its end is there, its beginning is not.
+        // The literal is larger than the window, which therefore holds only its end.
         let literal = HELD_BYTES + 100;
         let len = literal as u32 + 4;
         let far = read(&block(len, literal, &[(4, HISTORY_BYTES as u32)]), len as usize, 1 << 20).unwrap();

@@ -1,4 +1,5 @@
-//! Damaged and hostile batches: every flipped byte is noticed, every truncation is told apart, nothing panics.
+//! Corrupt and hostile batches: every flipped byte is detected, every truncation is reported as one, and nothing
+//! panics.
 //!
 //! If this breaks, a torn write or a bad client reaches a consumer, or takes the broker down.
 
@@ -75,7 +76,7 @@ fn a_fetch_body_ends_in_a_partial_batch() {
     assert_eq!(items[1], Err(BatchError::Magic { got: 1 }));
 }
 
-/// Random damage with the checksum made right again, so that the records themselves are reached.
+/// Random corruption with a corrected checksum, so that the records themselves are parsed.
 #[test]
 fn no_input_panics() {
     let mut rng = Rng(0x0ba7_c400);

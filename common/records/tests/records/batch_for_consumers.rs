@@ -1,5 +1,5 @@
-//! What Kafka's consumers can read of a batch. If this breaks, a batch is acknowledged that Java's consumers never get past, or one
-//! that the first release stored stays in their way.
+//! Which batches Kafka's consumers can read. If this breaks, Java consumers get stuck on an acknowledged batch, or on
+//! one that release 0.1 stored.
 
 use crate::batch_support::{Rng, read, with_body};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
@@ -13,7 +13,7 @@ use std::io::Write;
 const RECORDS: i64 = 600;
 const FIRST_MS: i64 = 1_700_000_000_000;
 
-/// Plain: some 200 KB.
+/// About 200 KB, uncompressed.
 fn plain() -> Vec<u8> {
     let mut builder = BatchBuilder::new().producer(7, 3, 42);
     for index in 0..RECORDS {
@@ -29,7 +29,7 @@ fn frame(plain: &[u8], mode: BlockMode) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// The code of the refusal; 0 for none.
+/// The error code for the batch, or 0 if it is accepted.
 fn code_of(batch: &[u8]) -> i16 {
     let verdict = validate_produce(batch, &ProduceRules::new(1 << 20, Depth::Deep));
     verdict.map_or_else(|error| error.kafka_error(), |_| 0)
@@ -99,7 +99,7 @@ fn snappy_in_one_block_of_any_size() {
     assert_eq!(read(&batch).len(), 1_000);
 }
 
-/// Some producers say nothing, or not the truth, of their records' largest timestamp.
+/// Some producers leave the maximum timestamp unset, or set it wrongly.
 #[test]
 fn the_records_know_their_largest_timestamp() {
     let mut batch = with_body(&plain(), Codec::Zstd, &compress(Codec::Zstd, None, &plain()[layout::HEADER_LEN..]));
@@ -108,7 +108,7 @@ fn the_records_know_their_largest_timestamp() {
         (-1, FIRST_MS + 49),
         (0, FIRST_MS + 49),
         (FIRST_MS - 1, FIRST_MS + 49),
-        // It may be: only a look at the records could tell.
+        // Plausible: only reading the records could show that it is wrong.
         (FIRST_MS, FIRST_MS),
     ] {
         set_max_timestamp(&mut batch, claimed);

@@ -1,4 +1,4 @@
-//! What a Produce request's record set must be, and the error code for each way of being something else.
+//! The rules for a Produce request's record set, and the error code for each violation.
 //!
 //! If this breaks, clients retry what can never succeed or give up on what would, or a bad batch is appended.
 

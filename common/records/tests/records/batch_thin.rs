@@ -1,6 +1,6 @@
-//! Thinning against a list: whatever is taken from a batch in however many steps, what stays is what the list says, with its
-//! offsets, timestamps and headers, and the batch still tells producer, sequence and end. Broken, this means compaction that
-//! loses a last value or a sequence number, or dates tombstones wrongly.
+//! Compares the removal of records from a batch with a list model. After any number of passes, the retained records
+//! must keep their offsets, timestamps and headers, and the batch its producer, sequence and last offset. If this
+//! breaks, compaction loses a key's latest value or a sequence number, or gives tombstones wrong timestamps.
 
 use crate::batch_support::{OwnedRecord, read};
 use records::batch::{

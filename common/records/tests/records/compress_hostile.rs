@@ -1,6 +1,6 @@
-//! Compressed bytes from someone who means harm: bombs stop at the cap, lengths are not believed, nothing panics.
+//! Hostile compressed input: decompression bombs stop at the cap, declared lengths are not trusted, and nothing panics.
 //!
-//! If this breaks, a few bytes on the wire take memory or time far beyond what they are worth.
+//! If this breaks, a few bytes on the wire can cost disproportionate memory or time.
 
 use crate::batch_support::{Rng, hex};
 use records::compress::{Codec, CompressError, compress, decompress_capped};
@@ -25,7 +25,7 @@ fn every_truncation_is_an_error() {
     let plain = Rng(3).text(3_000);
     for codec in CODECS {
         let good = compress(codec, None, &plain);
-        // A xerial stream may end behind any block, its header included: snappy says nowhere how much there is.
+        // A xerial stream may end after its header or after any block, because it declares no total length.
         let may_end_at = |len: usize| codec == Codec::Snappy && len == 16;
         for len in (0..good.len()).filter(|len| !may_end_at(*len)) {
             assert!(decompress_capped(codec, &good[..len], 1 << 20).is_err(), "{codec:?} cut to {len}");

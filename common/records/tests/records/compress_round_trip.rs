@@ -1,6 +1,6 @@
-//! Every codec gives back what it was given, through the vector and through the reader, in every framing that we read.
+//! Every codec round-trips, both into a vector and through the reader, in every supported framing.
 //!
-//! If this breaks, compressed topics lose data or clients with other framings than ours are refused.
+//! If this breaks, compressed topics lose data, or clients that use other framings are rejected.
 
 use std::io::{Read, Write};
 

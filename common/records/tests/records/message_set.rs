@@ -1,5 +1,5 @@
-//! Message sets of magic 0 and 1, made into batches and back, against frames of kafka-python 1.4.7's own encoder. If this
-//! breaks, clients before 0.11 write or read other records than they should, or a broker takes damage for records.
+//! Up-conversion and down-conversion of magic 0 and 1, checked against message sets from kafka-python 1.4.7. If this
+//! breaks, clients before Kafka 0.11 write or read wrong records, or the broker accepts corrupt ones.
 
 use crate::batch_support::{OwnedRecord, hex, read};
 use records::batch::message_set::{Down, DownRules, First, Magic, Message, UpRules, down, messages, up};
@@ -126,7 +126,7 @@ fn batches_become_kafka_pythons_sets() {
     }
 }
 
-/// KAFKA-3160: the byte behind magic, FLG 0x60 and BD 0x40 is 0x1a in a message of magic 0, as kafka-python has it, else 0x82.
+/// KAFKA-3160: the lz4 header checksum for FLG 0x60 and BD 0x40 is 0x1a with magic 0, as in kafka-python, else 0x82.
 #[test]
 fn lz4_in_magic_0_has_the_checksum_that_old_clients_insist_on() {
     let head = |magic| {
@@ -333,7 +333,7 @@ fn a_topics_own_codec_is_applied_at_once() {
     }
 }
 
-/// Any records survive the way up and down and up again.
+/// Any records survive up-conversion, down-conversion and another up-conversion.
 #[test]
 fn there_and_back() {
     let mut state = 1_u64;

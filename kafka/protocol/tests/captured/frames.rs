@@ -4,7 +4,7 @@ use std::path::Path;
 
 use protocol::ApiKey;
 
-/// A request and its answer, frames without their length.
+/// A request frame and its response frame, without length prefixes.
 pub(crate) struct Captured {
     /// The files' name up to `.request.bin`.
     pub(crate) name: String,
@@ -33,7 +33,7 @@ impl Captured {
     }
 }
 
-/// All of them, by name.
+/// All captured exchanges, sorted by name.
 pub(crate) fn captured() -> impl Iterator<Item = Captured> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/captured");
     let files = std::fs::read_dir(&folder).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());

@@ -1,8 +1,8 @@
-//! Frames that unmodified clients sent to Kafka 4.3.1, and its answers: each decodes to its last byte, and encodes to the same.
+//! Requests that unmodified clients sent to Kafka 4.3.1, and its responses. Each must decode completely, and encode to
+//! the same bytes.
 //!
-//! What would break without it: agreement with ourselves and with one other crate instead of with clients. Round trips
-//! cannot see a field that both sides of us misread. The frames are recorded by `testing/clients/capture.py`, which says
-//! how they were chosen.
+//! This checks the codecs against real clients: a round trip cannot detect a field that the encoder and the decoder
+//! both get wrong. `testing/clients/capture.py` records the frames, and explains how they were chosen.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests may panic as tests do")]
 
@@ -18,7 +18,7 @@ use protocol::{ApiKey, DecodeError, Reader, RequestHeader, ResponseHeader, Write
 
 const CLIENTS: [&str; 6] = ["aiokafka", "java", "kafka-python", "kafkajs", "kcat", "librdkafka"];
 
-/// Decodes and encodes one side of an exchange; what is behind the message is an error.
+/// Decodes and encodes one side of an exchange. Trailing bytes are an error.
 macro_rules! codec {
     ($($key:ident => $request:ident, $response:ident;)*) => {
         codec! { @request: $($key => $request,)* }
@@ -63,7 +63,7 @@ codec! {
     DescribeTopicPartitions => DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
 }
 
-/// The request as we would have sent it.
+/// The request, decoded and encoded again.
 fn request_again(exchange: &Captured) -> Result<Vec<u8>, DecodeError> {
     let mut r = Reader::new(&exchange.request);
     let header = RequestHeader::decode(&mut r)?;
@@ -74,7 +74,7 @@ fn request_again(exchange: &Captured) -> Result<Vec<u8>, DecodeError> {
     Ok(w.into_bytes().unwrap())
 }
 
-/// The response as we would have sent it.
+/// The response, decoded and encoded again.
 fn response_again(exchange: &Captured) -> Result<Vec<u8>, DecodeError> {
     let (key, version) = (exchange.key, exchange.version);
     let mut r = Reader::new(&exchange.response);
@@ -85,8 +85,8 @@ fn response_again(exchange: &Captured) -> Result<Vec<u8>, DecodeError> {
     Ok(w.into_bytes().unwrap())
 }
 
-/// Everything that is wrong, so that one run shows all of it. Kafka's protocol leaves some freedom (unknown tagged fields,
-/// null or empty lists); no client here uses it, and one that does has to be named here with the reason.
+/// Reports all mismatches in one run. Kafka's protocol allows some variation (unknown tagged fields, null or empty
+/// arrays). No client here uses it, and one that does must be listed here with the reason.
 fn check(side: &str, theirs: fn(&Captured) -> &[u8], again: fn(&Captured) -> Result<Vec<u8>, DecodeError>) {
     let mut wrong = Vec::new();
     for exchange in captured() {

@@ -1,4 +1,4 @@
-//! Hostile bytes cost no more memory than 16 times what arrived and 64 KiB, in every decoder, and never panic.
+//! On hostile input, no decoder may panic or allocate more than 16 times the input size plus 64 KiB.
 
 use protocol::{Reader, RequestHeader, messages::*};
 
@@ -38,7 +38,7 @@ fn dense() -> Vec<Vec<u8>> {
     (0..=4u8).chain([0x10, 0x7f]).flat_map(|byte| sizes.map(|size| vec![byte; size])).collect()
 }
 
-/// A frame that begins with a count which just fits, for lists whose items are smaller on the wire than in memory.
+/// Frames that start with a count that just fits, for arrays whose items are smaller on the wire than in memory.
 fn just_fits() -> Vec<Vec<u8>> {
     let fill = |count: u32| {
         let mut bytes = vec![1; 200_000];
@@ -84,7 +84,7 @@ fn memory_of_the_request_header() {
     }
 }
 
-/// The counter counts: a list that fits is seen.
+/// Control: the allocator does count the memory of an array that fits.
 #[test]
 fn the_proof_is_not_vacuous() {
     let mut bytes = vec![0, 0, 0, 1, 0, 0, 100, 0];

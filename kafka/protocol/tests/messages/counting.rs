@@ -1,4 +1,4 @@
-//! An allocator that counts what the current thread asks for, so that bounds on memory can be proven.
+//! An allocator that counts the current thread's allocations, so that tests can check memory bounds.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -15,7 +15,7 @@ struct Counting;
 static GLOBAL: Counting = Counting;
 
 fn count(bytes: usize) {
-    // A thread that is being torn down has no counter any more, and nobody who would ask for it.
+    // A thread that is exiting has no counter, and nothing would read it.
     let _ = ALLOCATED.try_with(|total| total.set(total.get() + bytes));
 }
 
@@ -49,14 +49,14 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// Bytes that `work` asked for in total, freed ones included.
+/// The total bytes that `work` allocated, including those it freed.
 pub(crate) fn allocated_by<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = ALLOCATED.get();
     let result = work();
     (result, ALLOCATED.get() - before)
 }
 
-/// Bytes that `work` had at a time, at most, beyond what there was before; its result counts.
+/// The peak memory of `work`, including its result, above what was allocated before.
 pub(crate) fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = ALIVE.get();
     PEAK.set(before);

@@ -1,7 +1,7 @@
 //! Every message in every version: round trips, a second implementation, hostile bytes, the version table.
 //!
-//! What would break without it: a client of some version that nobody tried by hand. Unit tests of reader, writer and
-//! headers stand beside their code.
+//! These cover the versions that no client test uses. Unit tests of the reader, the writer and the headers are next to
+//! their code.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 

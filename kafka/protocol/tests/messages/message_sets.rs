@@ -1,4 +1,4 @@
-//! Converting message sets costs the memory that the caller allows, whatever expands out of them.
+//! Converting a message set stays within the caller's memory limit, however far it decompresses.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of these tests, too, end the test")]
 
@@ -7,7 +7,7 @@ use protocol::batch::message_set::{Down, DownRules, First, Magic, MessageSetErro
 use protocol::batch::{BatchBuilder, Limits};
 use protocol::compress::{Codec, compress};
 
-/// What codecs and buffers take, however little they are given.
+/// The fixed memory of codecs and buffers, regardless of the input size.
 const FIXED: usize = 2 << 20;
 
 fn up_rules() -> UpRules {

@@ -1,4 +1,4 @@
-//! The `kafka-protocol` crate reads what we write and writes what we read, byte for byte.
+//! Ringlog and the `kafka-protocol` crate must read and write the same bytes.
 
 use kafka_protocol::messages as theirs;
 use kafka_protocol::protocol::{Decodable, Encodable, Message as _, VersionRange};

@@ -1,4 +1,4 @@
-//! What is encoded comes back, in every version of every message, and no cut of it decodes.
+//! Every version of every message must survive a round trip, and no truncation of it may decode.
 
 use protocol::{EncodeError, Reader, Writer, messages::*};
 

@@ -1,4 +1,4 @@
-//! The advertised table against what stock brokers of 4.4.0 answer, row by row.
+//! Compares the advertised versions with the ApiVersions response of a stock Kafka 4.4.0 broker, row by row.
 
 use protocol::messages::keys::{CONTROLLER_VERSIONS, TELEMETRY_VERSIONS};
 use protocol::{ApiKey, VERSIONS, VersionRange, legacy, supported};

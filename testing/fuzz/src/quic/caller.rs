@@ -1,4 +1,4 @@
-//! A client at an address, and what is done to its datagrams before the host gets them.
+//! A QUIC client, and the corruption applied to its datagrams before the host receives them.
 
 use super::host::{ADDRESS, Host};
 use engine::time::Mono;
@@ -14,7 +14,7 @@ const TUNING: Tuning = Tuning { congestion: Congestion::Cubic, window_bytes: 32 
 /// Datagrams that can be repeated.
 const KEPT_MAX: usize = 32;
 
-/// What is done to one datagram. All but a cut leave its last packet with a good tag.
+/// How one datagram is corrupted. Except after truncation, its last packet keeps a valid authentication tag.
 pub(super) enum Damage {
     Inject(Vec<u8>),
     Payload(usize, Vec<u8>),
@@ -26,9 +26,9 @@ pub(super) struct Caller {
     pub(super) client: Client,
     pub(super) address: SocketAddr,
     pub(super) is_deaf: bool,
-    /// In this order, each after it has spared so many datagrams.
+    /// Pending corruptions in order, each with the number of datagrams to let through first.
     pub(super) damage: VecDeque<(u8, Damage)>,
-    /// The newest first, without damage.
+    /// The datagrams sent, newest first and uncorrupted.
     sent: VecDeque<Vec<u8>>,
     /// Of its present connection; no other has it, or its ids.
     seed: u64,

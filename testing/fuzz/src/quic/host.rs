@@ -1,5 +1,5 @@
-//! The transports under test, with a few lines in the place of their drivers and of the broker. A frame's first byte says how it is
-//! answered.
+//! The transports under test, with minimal stand-ins for their drivers and the broker. A frame's first byte selects the
+//! response.
 
 use engine::io::{Datagrams, Ecn, Op, OpCompletion, Token, UdpId};
 use engine::mem::Slice;
@@ -16,11 +16,11 @@ use transport_quic::{QuicTransport, Server};
 /// Only a name: no socket is opened.
 pub(super) const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 9092);
 
-/// Is answered with itself, as is every frame that is none of the others.
+/// The frame is echoed, as is any frame with an unknown first byte.
 pub(super) const ECHO: u8 = 0;
-/// Is answered with [`LARGE_BYTES`].
+/// The response has [`LARGE_BYTES`].
 pub(super) const LARGE: u8 = 1;
-/// Gets no answer.
+/// There is no response.
 pub(super) const SILENT: u8 = 2;
 /// Ends its wire.
 pub(super) const REFUSE: u8 = 3;
@@ -28,10 +28,10 @@ pub(super) const REFUSE: u8 = 3;
 /// More than a client's window.
 const LARGE_BYTES: usize = 40 << 10;
 
-/// Large answers of a shard in all, which bounds the time of a script; later asks are echoed.
+/// The limit on large responses per shard, which bounds a script's run time. Later requests are echoed.
 const LARGE_MAX: usize = 64;
 
-/// Of a shard: so little that a script can spend it.
+/// A shard's memory budget, small enough for a script to exhaust.
 const BUDGET_BYTES: usize = 512 << 10;
 
 const SHARDS: usize = 2;
@@ -73,7 +73,7 @@ impl Host {
         Host { shards, admission, sent: Vec::new() }
     }
 
-    /// The sender's port says which shard gets it first.
+    /// The sender's port selects the shard that receives the datagram first.
     pub(super) fn receive(&mut self, peer: SocketAddr, datagram: &[u8], now: Mono) {
         let at = usize::from(peer.port()) % SHARDS;
         let shard = &mut self.shards[at];

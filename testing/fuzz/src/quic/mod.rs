@@ -1,9 +1,9 @@
-//! The QUIC transport of two shards against clients that do what a script says: garbage in streams, frames that no client would write,
-//! damaged handshakes, datagrams that are cut, repeated or made up, floods, silence. TLS is the simulator's stand-in, so a damaged
-//! packet can be sealed again and is read to its end.
+//! Fuzzes the QUIC transport of two shards with scripted clients: garbage in streams, invalid frames, corrupt
+//! handshakes, floods, silence, and truncated, repeated or forged datagrams. TLS is the simulator's stand-in, so a
+//! corrupted packet can be sealed again and is parsed to its end.
 //!
-//! After the script an honest client that was there before it is served, and so is a new one. After a stop every wire was reported as
-//! closed, and no memory and no place is counted any more.
+//! After the script, both an existing and a new well-behaved client must be served. After a stop, every wire must have
+//! been reported as closed, and all memory and slots must be released.
 //!
 //! ```text
 //!  script   controller (1) | step…          step   deed (1) | number (1) | length (1) | bytes
@@ -25,7 +25,7 @@ pub const MEMORY_BYTES_MAX: usize = 24 << 20;
 /// Steps of a script; what follows is not read.
 const STEPS_MAX: usize = 48;
 
-/// First datagrams of all floods of a script: enough for a shard to ask their host for a Retry.
+/// The limit on Initial datagrams in a script's floods. It is enough to make a shard send a Retry.
 const FLOOD_MAX: u64 = 96;
 
 /// Trips of datagrams after a step, at most.
@@ -40,7 +40,7 @@ const PATIENCE_S: u64 = 60;
 /// What a step does with its number and its bytes.
 #[derive(Clone, Copy, Debug)]
 enum Deed {
-    /// The rogue leaves its connection without a word, and begins another.
+    /// The misbehaving client silently abandons its connection, and opens another.
     Connect,
     /// The bytes as they are, on the wire of that number.
     Write,
@@ -59,19 +59,19 @@ enum Deed {
     Payload,
     /// The same for its header.
     Header,
-    /// The next datagram has so many bytes left.
+    /// Truncates the next datagram to this many bytes.
     Cut,
-    /// The damage that was last ordered spares so many datagrams first.
+    /// Delays the most recently queued corruption by this many datagrams.
     Spare,
-    /// An earlier datagram comes again, whole.
+    /// Resends an earlier datagram, intact.
     Repeat,
     /// The bytes are a datagram, filled up to eight times the number.
     Datagram,
-    /// Another address.
+    /// The client moves to another address.
     Move,
-    /// The rogue hears nothing if the number is odd.
+    /// The misbehaving client receives nothing if the number is odd.
     Deafen,
-    /// So many first datagrams, each from another port.
+    /// Sends this many Initial datagrams, each from a different port.
     Flood,
     /// So many tenths of a second pass.
     Wait,
@@ -101,7 +101,7 @@ pub fn script(data: &[u8]) {
     scene.host.stop(scene.now);
 }
 
-/// A script for each kind of deed, and one for each kind of frame (RFC 9000 19), with both controllers in turn.
+/// A script for each kind of step and for each frame type (RFC 9000, section 19), alternating the two controllers.
 #[must_use]
 pub fn scripts() -> Vec<Vec<u8>> {
     use Deed::*;
@@ -196,7 +196,7 @@ impl Scene {
         }
     }
 
-    /// Datagrams go to and fro until none is left, or for [`TRIPS_MAX`].
+    /// Exchanges datagrams until none is left, or for [`TRIPS_MAX`] trips.
     fn exchange(&mut self) {
         for _ in 0..TRIPS_MAX {
             self.honest.send(&mut self.host, self.now);

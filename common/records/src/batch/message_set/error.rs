@@ -1,4 +1,4 @@
-//! What can be wrong with a message set, by cause, and the error code that Kafka 3.9 answers for it.
+//! Message set validation errors, and the error code that Kafka 3.9 returns for each.
 
 use super::message::Magic;
 use crate::batch::error::{
@@ -17,12 +17,12 @@ pub enum MessageSetError {
     Truncated {
         /// Which message.
         index: i32,
-        /// Bytes that it takes.
+        /// Bytes required.
         needed: usize,
-        /// Bytes that are there.
+        /// Bytes available.
         got: usize,
     },
-    /// The size cannot be that of a message.
+    /// The size field is too small for a message.
     #[error("message {index} has size {got}, at least {least} expected")]
     Size {
         /// Which message.
@@ -40,7 +40,7 @@ pub enum MessageSetError {
         /// The magic byte.
         got: i8,
     },
-    /// A magic that is not that of the first message, or of the wrapper.
+    /// The magic differs from that of the first message or of the wrapper.
     #[error("message {index} has magic {got} in a set of magic {expected}")]
     MixedMagic {
         /// Which message.
@@ -60,7 +60,7 @@ pub enum MessageSetError {
         /// The checksum of the bytes.
         computed: u32,
     },
-    /// Key and value do not fill the message.
+    /// The key and value lengths do not match the message size.
     #[error("message {index}: {reason}")]
     Fields {
         /// Which message.
@@ -68,7 +68,7 @@ pub enum MessageSetError {
         /// What is wrong with them.
         reason: &'static str,
     },
-    /// A codec that messages do not have: zstd, or none at all.
+    /// A codec that legacy messages do not support: zstd, or an unknown one.
     #[error("message {index} has compression type {got}; messages have gzip (1), snappy (2) or lz4 (3)")]
     Codec {
         /// Which message.
@@ -76,7 +76,7 @@ pub enum MessageSetError {
         /// The codec's number.
         got: u8,
     },
-    /// A wrapper that is not the whole set.
+    /// A wrapper that is not the only message of its set.
     #[error("message {index} is compressed; a produced set has one compressed message or none")]
     NotAlone {
         /// Which message.
@@ -91,24 +91,24 @@ pub enum MessageSetError {
     /// A wrapper without a value, or without a message in it.
     #[error("a compressed message has no messages in it")]
     EmptyWrapper,
-    /// A client marked a message as LogAppendTime, which is for the broker to do.
+    /// A client set the LogAppendTime flag, which only the broker may set.
     #[error("message {index}: clients may not write messages with LogAppendTime")]
     LogAppendTimeFromClient {
         /// Which message.
         index: i32,
     },
-    /// A stored message whose offset does not lie behind the one before it.
+    /// A stored message whose offset is not greater than the previous one's.
     #[error("a message has offset {got}, at least {least} expected")]
     Offset {
         /// Its offset.
         got: i64,
-        /// The lowest that it may have.
+        /// The lowest valid offset.
         least: i64,
     },
-    /// What it comes to is more than is allowed.
+    /// The converted messages exceed a size limit.
     #[error("the messages come to more than {max_bytes} bytes")]
     TooLarge {
-        /// The bound that was passed.
+        /// The limit that was exceeded.
         max_bytes: usize,
     },
     /// The wrapper does not decompress.
@@ -117,8 +117,8 @@ pub enum MessageSetError {
 }
 
 impl MessageSetError {
-    /// The error code of the partition's answer, as Kafka 3.9.1 chooses it in `UnifiedLog` and `LogValidator`. Ours: bytes
-    /// that end inside a message, which Kafka cuts off in silence, are CORRUPT_MESSAGE.
+    /// The error code for the partition response, as Kafka 3.9.1 chooses it in `UnifiedLog` and `LogValidator`. One
+    /// deviation: a truncated last message, which Kafka silently drops, is CORRUPT_MESSAGE.
     #[must_use]
     pub fn kafka_error(&self) -> i16 {
         use MessageSetError as E;

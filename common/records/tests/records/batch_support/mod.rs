@@ -1,4 +1,4 @@
-//! What the batch and codec tests share: seeded randomness, plain data of several natures, and reading a batch back.
+//! Helpers for the batch and codec tests: seeded randomness, several kinds of test data, and reading a batch back.
 
 use records::batch::{BatchView, Header, Limits, Record, layout, seal};
 use records::compress::Codec;
@@ -74,7 +74,7 @@ impl Rng {
     }
 }
 
-/// The bytes that a string of hexadecimal digits spells; blanks are for the reader.
+/// Decodes a hexadecimal string, ignoring whitespace.
 pub(crate) fn hex(digits: &str) -> Vec<u8> {
     let digits: Vec<u8> = digits.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
     let digit = |byte: u8| match (byte as char).to_digit(16) {

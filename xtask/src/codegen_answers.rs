@@ -1,4 +1,4 @@
-//! Which answer belongs to which request, as the table behind `protocol::client::Api`.
+//! Generates the table behind `protocol::client::Api`, which maps each request type to its response type.
 
 use std::fmt::Write as _;
 

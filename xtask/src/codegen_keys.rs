@@ -47,7 +47,7 @@ use crate::version::{ApiVersionRow, VersionRange};
 
 ";
 
-/// Every `.api` file has its row, and says the same.
+/// Checks that every `.api` file has a matching row in the table.
 fn check(files: &[File], keys: &[KeyRow]) -> Result<(), String> {
     for file in files {
         let Some(api) = &file.api else { continue };

@@ -1,4 +1,4 @@
-//! What a schema file says, as data. Reading the text is in `codegen_parse`, writing Rust in `codegen_rust`.
+//! The data model of a schema file. `codegen_parse` parses it, and `codegen_rust` generates Rust from it.
 
 use std::fmt;
 
@@ -86,7 +86,7 @@ pub(crate) struct Field {
     /// As written: `null`, a number, `true`, `"text"`.
     pub(crate) default: Option<String>,
     pub(crate) tag: Option<u32>,
-    /// Part of the key of Kafka's in-memory map; says what is unique, changes no byte.
+    /// Part of the key of Kafka's in-memory map. It marks uniqueness, and does not affect the encoding.
     pub(crate) key: bool,
     /// Versions without the field drop its value instead of refusing it.
     pub(crate) ignorable: bool,
@@ -107,12 +107,12 @@ pub(crate) struct Struct {
     pub(crate) fields: Vec<Field>,
 }
 
-/// What a message is beside its fields.
+/// The kind of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Request,
     Response,
-    /// Not sent by itself; inside record keys and values the number says which.
+    /// Data that is not a request or response. For record keys and values, the number identifies the record type.
     Data(Option<i16>),
 }
 
@@ -228,7 +228,7 @@ pub(crate) struct KeyRow {
     pub(crate) group: String,
 }
 
-/// `TopicId` as `topic_id`; words of Rust, and what the generated code calls the message's version, get a `_` behind.
+/// Converts `TopicId` to `topic_id`. Rust keywords and the generated code's version parameter get a trailing `_`.
 pub(crate) fn snake(name: &str) -> String {
     let mut out = String::new();
     for (i, c) in name.chars().enumerate() {

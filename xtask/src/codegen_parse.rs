@@ -23,7 +23,7 @@ fn read(folder: &Path, name: &str) -> Result<String, String> {
     std::fs::read_to_string(folder.join(name)).map_err(|e| format!("{name}: {e}"))
 }
 
-/// One line without its comment: depth in steps of two blanks, words.
+/// One line without its comment: its depth in two-space indents, and its words.
 struct Line<'t> {
     number: usize,
     depth: usize,
@@ -204,7 +204,7 @@ fn type_of(text: &str) -> Result<Type, String> {
     }
 }
 
-/// The word behind `name`.
+/// The word after `name`.
 fn attribute<'t>(words: &[&'t str], name: &str) -> Option<&'t str> {
     words.iter().position(|w| *w == name).and_then(|i| words.get(i + 1)).copied()
 }

@@ -11,7 +11,7 @@ use crate::codegen_model::{Field, File, Kind, Message, Range, Struct, Type, snak
 const HOT: [&str; 6] =
     ["RequestHeader", "ResponseHeader", "ProduceRequest", "ProduceResponse", "FetchRequest", "FetchResponse"];
 
-/// What code for a struct needs to know about where it stands.
+/// The context for generating a struct's code.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope<'f> {
     pub(crate) file: &'f File,
@@ -84,7 +84,7 @@ fn head(file: &File) -> String {
     out
 }
 
-/// Only what the body names, so that the compiler has nothing to warn of.
+/// Imports only what the body uses, to avoid compiler warnings.
 fn imports(body: &str) -> String {
     let word = |name: &str| body.split(|c: char| !c.is_alphanumeric() && c != '_').any(|w| w == name);
     let mut out = String::from("use crate::error::{DecodeError, EncodeError};\nuse crate::reader::Reader;\n");
@@ -124,7 +124,7 @@ fn emit_struct(out: &mut String, scope: Scope<'_>, s: &Struct, message: Option<&
     Ok(())
 }
 
-/// Rules of the language that the grammar cannot say.
+/// Checks the schema rules that the grammar cannot express.
 fn check_field(scope: Scope<'_>, f: &Field) -> Result<(), String> {
     if f.tag.is_some() && scope.flexible.is_none_or(|from| f.versions.min < from) {
         return Err("tagged fields exist in flexible versions only".into());
@@ -462,7 +462,7 @@ fn write_impl(out: &mut String, scope: Scope<'_>, s: &Struct, lifetime: &str) {
     );
 }
 
-/// The branch for versions without the field: a value that matters is refused there.
+/// Generates the branch for versions without the field, which rejects a value that must not be dropped.
 fn refuse_absent(body: &mut String, f: &Field, condition: &str) {
     if f.ignorable {
         body.push('\n');
@@ -507,7 +507,7 @@ fn write_value(scope: Scope<'_>, f: &Field) -> String {
             f.name
         ),
     };
-    // Where the struct may be null, a byte says that it is not.
+    // A nullable struct is preceded by a byte that marks it as present.
     let present = match (&f.ty, nullable.condition(f.versions)) {
         (Type::Struct(_), None) => "s.i8(1);".to_owned(),
         (Type::Struct(_), Some(c)) => format!("if {c} {{ s.i8(1); }}"),

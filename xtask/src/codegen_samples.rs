@@ -47,7 +47,7 @@ fn sample(out: &mut String, file: &File, s: &Struct) {
         };
     }
     body.push_str("}\n");
-    // A record may say everything by being there.
+    // A record may have no fields.
     let rng = if s.fields.is_empty() { "_" } else { "rng" };
     let used = body.contains("version");
     let _ = writeln!(

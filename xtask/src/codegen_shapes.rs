@@ -1,4 +1,4 @@
-//! Messages that are no API's, as tables of their fields: what `protocol::shape` reads by.
+//! Generates the field tables with which `protocol::shape` reads messages that belong to no API.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Which crate may depend on which: docs/architecture.md's picture as a table, held against every Cargo.toml.
+//! Checks every Cargo.toml against a table of allowed dependencies, which follows the diagram in docs/architecture.md.
 
 mod broker;
 mod engine;
@@ -117,7 +117,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("xtask", &["skips"]),
 ];
 
-/// What tests and benches of a crate may use on top.
+/// The additional crates that a crate's tests and benches may use.
 const TESTS_MAY: &[(&str, &[&str])] = &[
     ("node", &["faultfs", "loopdisk", "requests", "rigs", "skips"]),
     ("broker", &["requests"]),
@@ -138,7 +138,7 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     wrong.extend(node::check(root)?);
     for member in members(root)? {
         let manifest = read(&root.join(&member).join("Cargo.toml"))?;
-        // Packages are named as their folders, also those that lie inside another's.
+        // A package is named after the last component of its directory.
         let member = member.rsplit('/').next().map_or_else(|| member.clone(), str::to_owned);
         let Some(allowed) = row(ALLOWED, &member) else {
             wrong.push(format!(

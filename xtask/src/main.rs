@@ -124,7 +124,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The workspace's folder.
+/// The workspace's root directory.
 fn root() -> PathBuf {
     // Checkouts that share a target directory share this binary, so the path compiled into it may be that of another one.
     let from_cargo = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from).filter(|path| path.ends_with("xtask"));

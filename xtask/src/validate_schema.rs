@@ -1,6 +1,6 @@
-//! `validate-schema`: our tables against the definitions inside Kafka's own jars, field by field, version by version.
+//! `validate-schema`: compares Ringlog's schema with the definitions in Kafka's jars, for every field and version.
 //!
-//! Versions that Kafka 4.0 removed are held against the last jar that has them, all others against 4.4.0's.
+//! Versions that Kafka 4.0 removed are compared with the last jar that has them, and all others with 4.4.0's.
 //!
 //! Both sides are turned into the same list of lines for each version of each message; the first line that differs is
 //! shown. Finding and opening jars is in `validate_schema_jar`.
@@ -14,10 +14,10 @@ use crate::codegen_model::{Field, File, KeyRow, Kind, Message, Range, Struct, Ty
 use crate::codegen_parse;
 use crate::validate_schema_jar::{self, Definitions, LEGACY_RELEASE, absent};
 
-/// Advertised from 0 although nothing below 3 is served: librdkafka takes the minimum for a sign of what compression a
-/// broker knows (KAFKA-18659).
+/// Advertised from version 0 although nothing below 3 is served, because librdkafka infers the broker's compression
+/// support from the minimum (KAFKA-18659).
 const ADVERTISED_LOWER: &[&str] = &["Produce"];
-/// Lost versions in 4.0 that no client ever sent: controllers' and share groups' before they were ready.
+/// APIs whose versions removed in 4.0 were never sent by clients: early controller and share group APIs.
 const NEVER_CLIENTS: &[&str] =
     &["AlterPartition", "ShareGroupHeartbeat", "ShareGroupDescribe", "ShareFetch", "ShareAcknowledge"];
 
@@ -107,7 +107,7 @@ fn version_fault(file: &File, m: &Message, json: &Value, version: i16) -> Option
     our_lines(&mut ours, file, &m.body, version, 0);
     their_lines(&mut kafka, &json["fields"], &json["commonStructs"], version, 0);
 
-    // Later versions changed what happens to a field that a version lacks, so the older release is not compared in that.
+    // Later releases changed how a field that is absent from a version is handled, so that is not compared.
     if legacy(file).is_some_and(|old| old.contains(version)) {
         for line in ours.iter_mut().chain(&mut kafka) {
             *line = line.replace("ignorable true", "ignorable false");
@@ -125,10 +125,10 @@ fn our_key(file: &File, m: &Message) -> Option<i64> {
     }
 }
 
-/// Tagged fields from this number on are ours; Kafka skips them.
+/// Tags from this number on are Ringlog's extensions. Kafka skips them.
 const OUR_TAGS_FROM: i64 = 7000;
 
-/// One line a field that exists in `version`, nested ones below.
+/// Appends one line for each field that exists in `version`, followed by its nested fields.
 fn our_lines(out: &mut Vec<String>, file: &File, s: &Struct, version: i16, depth: usize) {
     for f in s.fields.iter().filter(|f| f.versions.contains(version) && f.tag.map(i64::from) < Some(OUR_TAGS_FROM)) {
         let nullable = f.nullable.is_some_and(|n| n.contains(version));
@@ -141,7 +141,7 @@ fn our_lines(out: &mut Vec<String>, file: &File, s: &Struct, version: i16, depth
     }
 }
 
-/// What both sides must say alike.
+/// The properties of a field that must match on both sides.
 fn facts(
     depth: usize,
     name: &str,
@@ -170,7 +170,7 @@ fn their_name(f: &Field) -> String {
 fn their_lines(out: &mut Vec<String>, fields: &Value, structs: &Value, version: i16, depth: usize) {
     for f in list(fields) {
         let has = |what: &str| their_range(f, what).is_some_and(|r| r.contains(version));
-        // A field that is always tagged may say so only.
+        // A field that is always tagged may specify only `taggedVersions`.
         let is_there = has(if f["versions"].is_null() { "taggedVersions" } else { "versions" });
         if !is_there {
             continue;
@@ -187,7 +187,7 @@ fn their_lines(out: &mut Vec<String>, fields: &Value, structs: &Value, version: 
     }
 }
 
-/// A default as our tables write it.
+/// A default value in the notation of Ringlog's schema.
 fn their_default(ty: &str, value: &Value) -> Option<String> {
     match value {
         Value::Null => None,

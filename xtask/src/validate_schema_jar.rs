@@ -1,4 +1,4 @@
-//! Finds Kafka's jars and takes the message definitions out of them. Comparing is in `validate_schema`.
+//! Finds Kafka's jars and extracts their message definitions. `validate_schema` does the comparison.
 //!
 //! A jar is a zip; the little of that format which jars use is read here, so that the command needs no other program.
 
@@ -12,15 +12,15 @@ use serde_json::Value;
 pub(crate) const RELEASE: &str = "4.4.0";
 /// The last release with the versions that 4.0 removed.
 pub(crate) const LEGACY_RELEASE: &str = "3.9.1";
-/// Definitions are stored under these folders of a jar.
+/// The directories of a jar that hold definitions.
 const FOLDERS: [&str; 2] = ["common/message/", "common/metadata/"];
-/// Folders deeper than this are not searched for jars.
+/// The maximum directory depth of the search for jars.
 const DEPTH_MAX: usize = 8;
 
 /// Definitions by name (`ProduceRequest`).
 pub(crate) type Definitions = BTreeMap<String, Value>;
 
-/// The jars beside the clients' that define records: those of groups, transactions, share groups' state and controllers.
+/// The other jars that define records: for groups, transactions, share group state and controllers.
 const BESIDE: [&str; 4] =
     ["kafka-group-coordinator", "kafka-transaction-coordinator", "kafka-share-coordinator", "kafka-metadata"];
 
@@ -57,7 +57,7 @@ pub(crate) fn absent(artifact: &str, release: &str) -> String {
     )
 }
 
-/// `$KAFKA_CLIENTS_JAR` and the folder around it, the project's cache, Maven's repository.
+/// Searches `$KAFKA_CLIENTS_JAR` and its directory, the project's cache, and Maven's repository.
 fn find(root: &Path, artifact: &str, release: &str) -> Option<PathBuf> {
     let name = format!("{artifact}-{release}.jar");
     let named = std::env::var_os("KAFKA_CLIENTS_JAR").map(|jar| PathBuf::from(jar).with_file_name(&name));
@@ -88,10 +88,10 @@ fn read_jar(bytes: &[u8]) -> Result<Definitions, String> {
         let name = FOLDERS.iter().find_map(|folder| entry.name.strip_prefix(folder));
         let Some(name) = name.and_then(|name| name.strip_suffix(".json")) else { continue };
         let text = entry.content(bytes).map_err(|e| format!("{name}: {e}"))?;
-        // Kafka's definitions have comments, which JSON has not; they stand on lines of their own.
+        // Kafka's definitions have whole-line comments, which are not valid JSON.
         let json: String = text.lines().filter(|l| !l.trim_start().starts_with("//")).collect();
         let json: Value = serde_json::from_str(&json).map_err(|e| format!("{name}: {e}"))?;
-        // One file is called otherwise than the message in it.
+        // One file's name differs from the name of its message.
         found.insert(json["name"].as_str().unwrap_or(name).to_owned(), json);
     }
     if found.is_empty() { Err(format!("no definitions under {}", FOLDERS.join(" or "))) } else { Ok(found) }

@@ -101,7 +101,7 @@ pub fn script(data: &[u8]) {
     scene.host.stop(scene.now);
 }
 
-/// A script for each kind of step and for each frame type (RFC 9000, section 19), alternating the two controllers.
+/// A script for each kind of step and for each frame type (RFC 9000, section 19), alternating congestion controllers.
 #[must_use]
 pub fn scripts() -> Vec<Vec<u8>> {
     use Deed::*;

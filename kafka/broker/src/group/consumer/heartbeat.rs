@@ -237,6 +237,14 @@ impl GroupCoordinator {
         let member = state.find_member(id, &request.member, request.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
+
+        // A client reports its partitions only when they change, or after an error. If it never received those that it
+        // must now revoke, nothing changes for it, so ask for the report with a retriable error.
+        if request.owned.is_none() && state.ignored_reports.remove(&request.member) {
+            let message = "the coordinator needs the member's owned partitions again";
+            return Err(GroupError::new(ErrorCode::CoordinatorLoadInProgress, message));
+        }
+
         let mut step = Step::new(&mut self.cx, id);
         let reply = state.heartbeat(&mut step, request);
         let records = step.records;
@@ -387,7 +395,7 @@ impl ConsumerGroup {
     ///
     /// The partitions that the heartbeat reports as owned are ignored unless the heartbeat has the member's current
     /// epoch. A delayed heartbeat, or one that rejoins, may predate partitions that were assigned since. The response
-    /// carries the current epoch, and the member's next heartbeat reports its partitions with that epoch.
+    /// carries the current epoch, with which the member has to report its partitions again.
     fn heartbeat(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
         self.principal.clone_from(&request.principal);
         let id = &request.member;
@@ -397,6 +405,12 @@ impl ConsumerGroup {
         let metadata = request.metadata(before.map(|member| &member.metadata));
         let subscription_changed = self.update_member_metadata(step, id, metadata);
         let assignment_changed = self.update_target_and_reconcile(step, id, subscription_changed, owned);
+        let must_revoke = self.members.get(id).is_some_and(|member| member.state == MemberState::UnrevokedPartitions);
+        if must_revoke && !is_current && request.owned.is_some() {
+            self.ignored_reports.insert(id.clone());
+        } else {
+            self.ignored_reports.remove(id);
+        }
         self.restart_session(step.cx, step.group, id);
         self.reply(step.cx, step.group, id, assignment_changed || request.is_full())
     }

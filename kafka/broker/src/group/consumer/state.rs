@@ -57,6 +57,8 @@ pub(crate) struct ConsumerGroup {
     pub(crate) checked_topics_version: u64,
     /// When the patterns were last matched, in monotonic milliseconds.
     pub(crate) matched_ms: u64,
+    /// The members that must revoke partitions, and whose last report of owned partitions was ignored for its epoch.
+    pub(super) ignored_reports: std::collections::BTreeSet<MemberId>,
     pub(crate) persistence: PersistenceState,
     pub(super) reservation: Reservation,
 }
@@ -107,6 +109,7 @@ impl ConsumerGroup {
         let member = self.members.remove(id)?;
         self.persistence.mark_removed(id);
         self.targets.remove(id);
+        self.ignored_reports.remove(id);
         for partition in member.assigned_or_revoking() {
             self.owners.remove(&partition);
         }

@@ -360,6 +360,23 @@ fn a_response_fails_if_an_earlier_append_that_it_builds_on_has_failed() {
 }
 
 #[test]
+fn a_member_is_asked_to_report_again_if_it_must_revoke_a_partition_that_it_never_received() {
+    let mut s = Scene::with_topics(&[("t", 1), ("u", 1)]);
+    let [a] = <[Client; 1]>::try_from(s.settled(&["a"])).unwrap();
+    let lost = s.beat_now(a.beat().names(&["t", "u"])).unwrap();
+    assert!(lost.epoch > a.epoch);
+
+    let retried = s.beat_now(a.beat().names(&["t"])).unwrap();
+    assert_eq!((retried.epoch, retried.assignment.as_ref()), (lost.epoch, Some(&a.owned)));
+    assert_eq!(s.consumer_state(), "Reconciling");
+
+    // Its assignment has not changed, so Kafka's client omits it until it gets an error.
+    assert_eq!(s.beat_now(Beat::at("a", retried.epoch)), Err(ErrorCode::CoordinatorLoadInProgress));
+    s.beat_now(Beat::at("a", retried.epoch).owns(&a.owned)).unwrap();
+    assert_eq!(s.consumer_state(), "Stable");
+}
+
+#[test]
 fn a_restart_keeps_members_and_their_assignments() {
     let mut s = Scene::with_topics(&[("t", 5)]);
     let mut clients = vec![Client::new("a"), Client::new("b"), Client::new("c")];

@@ -32,7 +32,7 @@ pub(crate) fn is_listener_optional(dirs: &[PathBuf], log: &mut Option<Inspected>
         Past::Joined => {
             *log = stopped::inspect(home).ok();
             let image = image_of(log.as_ref()).or_else(|| stopped::metadata_of_member(home))?;
-            Some(image.is_cluster_of(image.quorum().voters().first()?.0))
+            Some(image.has_only_node(image.quorum().voters().first()?.0))
         }
         Past::Member | Past::Newer => Some(false),
     }

@@ -266,7 +266,7 @@ async fn scan_shared(
         *log = Inspected::read(io, data).await.ok().map(Arc::new);
     }
     let image = log.as_ref().filter(|_| needs_image).and_then(|log| log.image(MetadataImage::default()));
-    if !may_take_over || image.as_ref().is_none_or(|it| !it.is_cluster_of(settings.broker.node_id)) {
+    if !may_take_over || image.as_ref().is_none_or(|it| !it.has_only_node(settings.broker.node_id)) {
         return Ok((ScanResult::of(dirs, Kafka::default()), image));
     }
 

@@ -146,7 +146,7 @@ impl Pool {
 
     /// Whether `more` bytes fit within the hard limit, which is the limit of [`Pool::has_room`] plus a reserve. The
     /// reserve keeps admitted clients working while new ones are rejected.
-    pub(crate) fn fits_hard_limit(&self, more: usize) -> bool {
+    pub(crate) fn fits_with_reserve(&self, more: usize) -> bool {
         more == 0 || self.used() + more <= self.max + self.max / RESERVE_DIVISOR
     }
 

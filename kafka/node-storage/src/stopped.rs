@@ -48,7 +48,7 @@ pub fn node_of(data: &Path) -> Option<(i32, MetadataImage)> {
     let image = shared_home(data).map_or_else(|| metadata(data), |home| metadata_of_member(&home))?;
     // Without `meta.properties`, the metadata gives the node id only in a single-node cluster.
     let only_node =
-        || image.topics().next()?.partition(0)?.replicas.first().copied().filter(|id| image.is_cluster_of(*id));
+        || image.topics().next()?.partition(0)?.replicas.first().copied().filter(|id| image.has_only_node(*id));
     let stored = || Some(identity::stored(data).ok()??.node_id);
     Some((stored().or_else(only_node)?, image))
 }

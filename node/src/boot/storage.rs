@@ -46,7 +46,7 @@ impl LockedDirs {
         let Err((path, why)) = DirGenerations::read(&paths).check() else { return Ok(()) };
 
         let is_single =
-            !is_member(&paths[0]) || stopped::node_of(&paths[0]).is_some_and(|(id, image)| image.is_cluster_of(id));
+            !is_member(&paths[0]) || stopped::node_of(&paths[0]).is_some_and(|(id, image)| image.has_only_node(id));
         if is_single { Err(LogDirsError::Io { path, error: io::Error::other(why) }) } else { Ok(()) }
     }
 

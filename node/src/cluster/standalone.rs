@@ -48,7 +48,7 @@ pub(crate) fn check(log: &Inspected, home: &Path, configured_id: Option<i32>) ->
 
     let replay = log.replay(MetadataImage::default()).map_err(io::Error::other)?;
     let voter = replay.image().quorum().voters().first().map(|(id, _)| *id);
-    let voter = voter.filter(|id| log.incompleteness().is_none() && replay.image().is_cluster_of(*id));
+    let voter = voter.filter(|id| log.incompleteness().is_none() && replay.image().has_only_node(*id));
     match (voter, identity::stored(home).ok().flatten().map(|own| own.node_id).or(configured_id)) {
         (None, _) => Err(io::Error::other("another node has joined this one. Start again, with --join")),
         (Some(voter), Some(own)) if own != voter => Err(io::Error::other(format!(

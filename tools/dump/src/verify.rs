@@ -121,7 +121,7 @@ fn accept_journal(journal: &Path, mode: Mode) -> Result<Outcome, String> {
     let _held = lock(data)?;
 
     let (node_id, image) = node_of(data).ok_or("the metadata cannot be read, so the partitions are unknown")?;
-    if !image.is_cluster_of(node_id) {
+    if !image.has_only_node(node_id) {
         let why =
             "other brokers or another region may have these records. Rebuild this node from an empty log directory";
         return Err(why.to_owned());
@@ -296,7 +296,7 @@ fn hold(dir: &Path) -> Result<Option<File>, String> {
 
 fn print_findings(out: &mut dyn Write, dir: &Path, findings: &[Finding]) -> io::Result<()> {
     let home = stopped::shared_home(dir);
-    let has_peers = home.is_some() && node_of(dir).is_none_or(|(node_id, image)| !image.is_cluster_of(node_id));
+    let has_peers = home.is_some() && node_of(dir).is_none_or(|(node_id, image)| !image.has_only_node(node_id));
     let is_only_voter = home.is_some_and(|home| stopped::inspect(&home).is_ok_and(|log| log.is_only_voter()));
     for finding in findings {
         let is_metadata = finding.file.ends_with(metadata_log::FOLDER);

@@ -9,7 +9,7 @@ use super::links::{Call, CallError};
 use super::probe_files::ProbeFiles;
 use super::{FoundMetadata, Predecessors, incarnation_id};
 use crate::config::cordon;
-use crate::controller::disk_report::DiskReport;
+use crate::controller::health_report::HealthReport;
 use crate::controller::history::History;
 use crate::io::Timer;
 use crate::limits::CONTROLLER_RETRY_MS;
@@ -116,6 +116,7 @@ impl BrokerLifecycle {
         let is_due = self.sent_ms.is_none_or(|ms| timer.is_due(ms + pause_ms));
         if is_due {
             (self.sent_ms, self.in_flight) = (Some(timer.now_ms), self.in_flight + 1);
+            // Schedule a wake-up for the next heartbeat.
             timer.after(cluster.heartbeat_interval_ms);
         }
         is_due
@@ -321,7 +322,7 @@ impl BrokerLifecycle {
                 && settings.is_for_partitions(at)
                 && !cordon::is_cordoned(image.layers(), &dir.path)
         };
-        let report = DiskReport {
+        let report = HealthReport {
             is_unwritable: !settings.log_dirs.iter().zip(&health.dirs).enumerate().any(takes_partitions),
             is_hanging: health.has(DirHealth::Hanging),
             latency_ms: flush_latency_ms,

@@ -78,6 +78,13 @@ impl QuorumState {
 }
 
 impl MetadataImage {
+    /// An alias of [`Self::has_only_node`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `has_only_node`")]
+    pub fn is_cluster_of(&self, node_id: i32) -> bool {
+        self.has_only_node(node_id)
+    }
+
     /// An alias of [`Self::end_offset`].
     #[doc(hidden)]
     #[deprecated(note = "use `end_offset`")]

@@ -8,7 +8,7 @@
 //! response: the request's monotonic time i64 | verdict i8 | cluster time i64
 //! ```
 
-use super::disk_report::FIXED_BYTES;
+use super::health_report::FIXED_BYTES;
 use crate::io::Now;
 use crate::limits::CLOCK_TOLERANCE_MS;
 use crate::metadata::MetadataImage;

@@ -8,7 +8,7 @@ use super::random::Random;
 use super::sessions::Sessions;
 use super::tests::settle;
 use crate::config::Values;
-use crate::controller::disk_report::DiskReport;
+use crate::controller::health_report::HealthReport;
 use crate::metadata::image::{LOST_DIRECTORY, RECOVERING};
 use crate::metadata::{PartitionImage, features};
 use crate::replication::report::{Kind, LogState, Report, ReportedCompleteness};
@@ -224,11 +224,11 @@ fn replicas_with_full_disks_leave_the_isr_only_down_to_its_minimum() {
 fn a_broker_that_is_cut_off_leads_only_where_min_isr_needs_it() {
     let mut cluster = Cluster::new();
     for id in [1, 2] {
-        cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.has_unreachable_peers = true;
+        cluster.sessions.touch(cluster.plan.image(), id, None, 0).health.has_unreachable_peers = true;
     }
     cluster.heartbeat(1, |_| {}).unwrap();
     cluster.expect(1, &[1, 2, 3], &[]);
-    cluster.sessions.touch(cluster.plan.image(), 2, None, 0).disks.has_unreachable_peers = false;
+    cluster.sessions.touch(cluster.plan.image(), 2, None, 0).health.has_unreachable_peers = false;
     cluster.heartbeat(1, |_| {}).unwrap();
     cluster.expect(2, &[2, 3], &[]);
 }
@@ -277,11 +277,11 @@ fn at_most_half_of_the_brokers_are_fenced_for_hanging_disks() {
 fn a_hanging_disk_is_fenced_only_once_it_is_far_slower_than_the_others() {
     let mut cluster = Cluster::new();
     for id in 2..=4 {
-        cluster.sessions.touch(cluster.plan.image(), id, None, 0).disks.latency_ms = 2_000;
+        cluster.sessions.touch(cluster.plan.image(), id, None, 0).health.latency_ms = 2_000;
     }
     for (latency_ms, is_unfenced) in [(6_000, true), (16_000, false)] {
-        cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks =
-            DiskReport { is_unwritable: true, is_hanging: true, latency_ms, has_unreachable_peers: false };
+        cluster.sessions.touch(cluster.plan.image(), 1, None, 0).health =
+            HealthReport { is_unwritable: true, is_hanging: true, latency_ms, has_unreachable_peers: false };
         cluster.heartbeat(1, |request| request.want_fence = true).unwrap();
         assert_eq!(cluster.plan.image().is_unfenced(1), is_unfenced);
     }
@@ -307,7 +307,7 @@ fn sessions_last_longer_only_while_the_controller_is_overloaded() {
 #[test]
 fn unhealthy_brokers_get_new_replicas_only_if_needed_and_never_lead() {
     let mut cluster = Cluster::new();
-    cluster.sessions.touch(cluster.plan.image(), 1, None, 0).disks.is_unwritable = true;
+    cluster.sessions.touch(cluster.plan.image(), 1, None, 0).health.is_unwritable = true;
     cluster.sessions.mark_unreachable(3, &[1, 2, 3], 0);
     cluster.plan = cluster.plan.avoiding_unhealthy_brokers(&cluster.sessions);
     for factor in [2, 4] {

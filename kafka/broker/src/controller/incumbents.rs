@@ -1,9 +1,10 @@
 //! Detects two processes that fetch the metadata log with the same node id. A controller-only node has no session that
 //! would reveal them, as a broker's [does](super::duplicates).
 //!
-//! The process that was there first is the incumbent, and a newcomer succeeds it once it has stopped fetching. The
-//! newcomer's registration is a new record in the log. If the incumbent fetches beyond that, both are alive. A process
-//! with the voter's directory id and address replaces one without them, which started while the voter was down.
+//! The process that was there first is the incumbent. When a second process appears, the leader remembers its log end
+//! offset. If the incumbent later fetches past that offset, it is still running, so the second process is a duplicate.
+//! If the incumbent stops fetching, the second process takes its place. There is one exception: a process with the
+//! directory id and address that the voter set has for this node always wins against one without them.
 
 use protocol::Uuid;
 use protocol::duplicate::Duplicate;

@@ -10,10 +10,10 @@ pub(crate) mod balancer;
 pub(crate) mod bucket_steps;
 pub(crate) mod clocks;
 pub(crate) mod compare;
-pub(crate) mod disk_report;
 pub(crate) mod duplicates;
 pub mod elect;
 pub(crate) mod generations;
+pub(crate) mod health_report;
 pub(crate) mod history;
 pub(crate) mod incumbents;
 pub mod limits;
@@ -60,8 +60,8 @@ pub enum ControllerOutput {
         /// The batch, with its offsets assigned. In a cluster there may be several, with all changes up to `ticket`.
         batch: Vec<u8>,
     },
-    /// This image is now committed. The host confirms it with one call of [`Controller::applied`] per shard that it passed
-    /// to the constructor. The broker passes one shard and confirms at once: its shards get their images from the quorum.
+    /// This image is now committed. The broker acknowledges it at once with [`Controller::applied`], because its shards
+    /// get their images from the quorum. A host that applies the image itself calls that once per shard.
     Publish(Arc<MetadataImage>),
     /// The change is committed and the host has confirmed its image, or it has failed and was rolled back.
     Done {

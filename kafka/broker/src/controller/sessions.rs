@@ -3,7 +3,7 @@
 
 use super::clocks::Clocks;
 use super::limits::{HANGING_LATENCY_RATIO, RECONNECT_MS, SESSION_CHECK_MS, SESSION_GRACE_MS_MAX, UNREACHABLE_MS};
-use crate::controller::disk_report::DiskReport;
+use crate::controller::health_report::HealthReport;
 use crate::io::ConnId;
 use crate::metadata::MetadataImage;
 use std::collections::BTreeMap;
@@ -23,8 +23,8 @@ pub struct Session {
     /// During a controlled shutdown: the metadata offset by which the broker's partitions have new leaders. Kafka calls
     /// it the controlled shutdown offset.
     pub handed_over_at: Option<i64>,
-    /// The disk state in the broker's last heartbeat.
-    pub(crate) disks: DiskReport,
+    /// The state of the broker's disks and links, from its last heartbeat.
+    pub(crate) health: HealthReport,
     /// The broker's followers have recently failed to reach it, so the broker gets no new partitions until this time.
     unreachable_until_ms: u64,
     /// The follower whose missing fetches are the only evidence that this broker is unreachable.
@@ -117,26 +117,26 @@ impl Sessions {
     /// The running brokers that get no replicas of new partitions, because of a disk, network or clock fault.
     pub(crate) fn unhealthy(&self) -> Vec<i32> {
         let is_unhealthy = |id: i32, it: &Session| {
-            it.disks.is_unwritable || it.disks.is_hanging || self.is_unreachable(id) || self.clocks.has_clock_skew(id)
+            it.health.is_unwritable || it.health.is_hanging || self.is_unreachable(id) || self.clocks.has_clock_skew(id)
         };
         self.by_broker.iter().filter(|(id, session)| is_unhealthy(**id, session)).map(|(id, _)| *id).collect()
     }
 
     /// Whether a broker reports that it is isolated from its peers.
     pub(crate) fn has_unreachable_peers(&self, broker: i32) -> bool {
-        self.of(broker).is_some_and(|it| it.disks.has_unreachable_peers)
+        self.of(broker).is_some_and(|it| it.health.has_unreachable_peers)
     }
 
     /// Whether a broker is isolated, or its followers recently could not reach it. It then leads only if no other
     /// replica can.
     pub(crate) fn is_unreachable(&self, broker: i32) -> bool {
-        self.of(broker).is_some_and(|it| it.disks.has_unreachable_peers || self.checked_ms < it.unreachable_until_ms)
+        self.of(broker).is_some_and(|it| it.health.has_unreachable_peers || self.checked_ms < it.unreachable_until_ms)
     }
 
     /// Whether most other brokers flush about as slowly as `node`, so that moving its work to them would not help.
     pub(crate) fn are_others_as_slow(&self, node: i32, latency_ms: u64) -> bool {
         let others = self.by_broker.iter().filter(|(id, _)| **id != node);
-        let as_slow = others.clone().filter(|(_, it)| it.disks.latency_ms > latency_ms / HANGING_LATENCY_RATIO);
+        let as_slow = others.clone().filter(|(_, it)| it.health.latency_ms > latency_ms / HANGING_LATENCY_RATIO);
         2 * as_slow.count() > others.count()
     }
 

@@ -171,7 +171,7 @@ impl GroupCoordinator {
         // `BASELINE_GROUP` is an internal group that replication between regions commits to. It is exempt from the
         // memory limit, because a region failover needs its offsets.
         let memory = &mut self.cx.offset_memory;
-        let has_room = if group.is_some() { memory.fits_hard_limit(bytes) } else { memory.has_room(bytes) };
+        let has_room = if group.is_some() { memory.fits_with_reserve(bytes) } else { memory.has_room(bytes) };
         if has_room || request.group.as_str() == BASELINE_GROUP {
             return Ok(memory.charge(bytes));
         }

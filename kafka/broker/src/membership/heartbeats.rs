@@ -10,7 +10,7 @@ use crate::cluster::links::Channel;
 use crate::cluster::{NO_CONTROLLER, tiered};
 use crate::config::{Layers, Source, Values, topic};
 use crate::controller::Controller;
-use crate::controller::disk_report::FIXED_BYTES;
+use crate::controller::health_report::FIXED_BYTES;
 use crate::io::Timer;
 use crate::limits::CONTROLLER_WAIT_MS;
 use crate::metadata::MetadataImage;

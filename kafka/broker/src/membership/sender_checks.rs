@@ -187,7 +187,7 @@ impl Membership {
             && now.mono_ms < self.sender_checks.started_ms + NEW_CLUSTER_MS
             && self.replica.quorum.leader().leader_id == Some(local_id)
             && !image.is_recovering()
-            && image.is_cluster_of(local_id)
+            && image.has_only_node(local_id)
     }
 
     fn conflicts_with_sender(&self, body: &raft::Request<'_>, sender: &SenderInfo) -> bool {
@@ -265,7 +265,9 @@ impl Membership {
                 .map(|it| (it, Vec::new()))
         };
         if let Some(detected) = detected.filter(|(it, _)| {
-            it.address.is_some() && self.sender_checks.detected_duplicates.len() < DETECTED_DUPLICATES_MAX
+            // Only a controller-only node sends its address.
+            let is_controller_only = it.address.is_some();
+            is_controller_only && self.sender_checks.detected_duplicates.len() < DETECTED_DUPLICATES_MAX
         }) {
             self.sender_checks.detected_duplicates.insert(detected.0.incarnation_id, detected);
         }

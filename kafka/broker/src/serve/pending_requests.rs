@@ -322,7 +322,7 @@ impl<S: Storage> Broker<S> {
         };
 
         let id = self.pending_requests.insert(pending);
-        self.send_to_owners(id, parts.requests);
+        self.send_to_shards(id, parts.requests);
         if missing == 0 && self.pending_requests.check_complete(id) {
             self.complete_request(id);
         }
@@ -332,7 +332,7 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Sends one message to each other shard that owns some of the partitions, and serves this shard's own.
-    pub(super) fn send_to_owners(
+    pub(super) fn send_to_shards(
         &mut self,
         request_id: u64,
         requests: InlineVec<(ShardId, u32, PartitionKey, PartitionRequest<S::Chunk>)>,

@@ -129,7 +129,7 @@ impl<S: Storage> Broker<S> {
     fn act_on_dead_letters(&mut self, output: Output) {
         match output {
             Output::Create(name) => self.send_share(CONTROLLER, ShareMessage::CreateDeadLetterTopic(name)),
-            Output::Read { ticket, source, ask: params } => self.send_to_owners(
+            Output::Read { ticket, source, ask: params } => self.send_to_shards(
                 ticket,
                 smallvec![(self.shard, dead_letters::SLOT, source, PartitionRequest::Fetch(params))],
             ),
@@ -143,7 +143,7 @@ impl<S: Storage> Broker<S> {
                     expected_end_offset: None,
                 };
                 let owner = self.image.owner(target.topic, target.index, self.shard_count);
-                self.send_to_owners(
+                self.send_to_shards(
                     ticket,
                     smallvec![(owner, dead_letters::SLOT, target, PartitionRequest::Produce(params))],
                 );

@@ -222,7 +222,7 @@ impl<S: Storage> Broker<S> {
             // Each partition's result returns through `handle_partition_response` in `pending_requests.rs`, which
             // passes it to the coordinator's `handle_marker_result`.
             self.coordinators.transactions.await_markers(request_id, local);
-            self.send_to_owners(request_id, routed);
+            self.send_to_shards(request_id, routed);
         }
 
         for (leader, markers) in by_leader {

@@ -64,7 +64,7 @@ pub async fn diagnose(io: &Io, data: &Path, node_id: i32) -> Result<Diagnosis, M
     let known = replay.map(|replay| replay.image().clone()).unwrap_or_default();
     let was_replicated =
         checkpoints::merge(checkpoints::read_all(io, data).await?.values()) != HighWatermarks::default();
-    let has_peers = is_shared && (!log.is_only_voter() || was_replicated || !known.is_cluster_of(node_id));
+    let has_peers = is_shared && (!log.is_only_voter() || was_replicated || !known.has_only_node(node_id));
     Ok(Diagnosis { damage, known, has_peers })
 }
 

@@ -158,7 +158,7 @@ pub async fn finish(io: &Io, data: &Path) -> Result<(), MetadataLogError> {
 /// Writes the records that sharing leaves for the first peer, before a stopped node that never had one goes back to Kafka.
 pub async fn complete_for_kafka(io: &Io, data: &Path, image: &MetadataImage) -> io::Result<()> {
     let inspected = Inspected::read(io, data).await?;
-    let is_single = inspected.is_only_voter() && image.is_cluster_of(image.settings().node_id);
+    let is_single = inspected.is_only_voter() && image.has_only_node(image.settings().node_id);
     let Some(batch) = min_isr_batch(image).filter(|_| is_single) else { return Ok(()) };
 
     // This node led the last epoch, so no other log has a record at that offset.

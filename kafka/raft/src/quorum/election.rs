@@ -211,7 +211,7 @@ impl Quorum {
     /// initial voters gives the new disk the old directory id, so the leader may have counted acknowledgements that
     /// this replica has forgotten. Unlike in Kafka, such a replica votes only for a candidate whose log is empty too.
     ///
-    /// This restriction cannot block an election: with an odd number of voters, either the voters with records or the
+    /// While all voters run, this cannot block an election: with an odd number of them, either the voters with records or the
     /// voters with empty logs form a majority, and can elect a leader among themselves. With an even number of voters
     /// the restriction is not applied: any two majorities then share at least two voters, so a shared voter that has
     /// kept its log still rejects a stale candidate.

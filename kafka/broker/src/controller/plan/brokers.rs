@@ -185,7 +185,7 @@ impl Plan {
         } else if request.want_fence {
             // A Ringlog broker requests fencing when its disk hangs. If most do, the cause is shared and fencing them
             // does not help.
-            let disks = session.disks;
+            let disks = session.health;
             let is_shared = disks.is_hanging && sessions.are_others_as_slow(id, disks.latency_ms);
             let running = || self.image.brokers().into_iter().filter(|other| sessions.of(*other).is_some());
             let remaining = running().filter(|other| *other != id && self.image.is_active(*other)).count();

@@ -151,7 +151,7 @@ impl ClassicGroup {
         // can rebalance even at the memory limit. Each member has already reserved that many bytes, so such assignments
         // can at most double the memory in use.
         let is_small = before + more <= self.members.len() * MEMBER_OVERHEAD_BYTES;
-        if !is_small && !cx.memory.pool.fits_hard_limit(more) {
+        if !is_small && !cx.memory.pool.fits_with_reserve(more) {
             let error = cx.refuse_for_memory(&self.id);
 
             // The assignment does not fit in memory. Clients raise the resulting error to the application, so only the

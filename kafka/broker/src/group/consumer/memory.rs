@@ -141,6 +141,6 @@ impl ConsumerGroup {
 
     fn has_room_for(&self, cx: &GroupContext, topics: &BTreeMap<Uuid, i32>) -> bool {
         let bytes = assignment_bytes(topics.values().copied(), self.members.len());
-        cx.memory.pool.fits_hard_limit(bytes.saturating_sub(self.reservation.bytes))
+        cx.memory.pool.fits_with_reserve(bytes.saturating_sub(self.reservation.bytes))
     }
 }

@@ -78,7 +78,7 @@ impl ClassicGroup {
                 partitions::iter(&assigned).filter(|partition| !state.owners.contains_key(partition)),
             );
             let count = state.owners.len() + partitions::iter(&assigned).count();
-            if !cx.memory.pool.fits_hard_limit(count * ASSIGNED_PARTITION_BYTES) {
+            if !cx.memory.pool.fits_with_reserve(count * ASSIGNED_PARTITION_BYTES) {
                 return Err(cx.out_of_member_memory(&self.id));
             }
             state.put_metadata(id, metadata);

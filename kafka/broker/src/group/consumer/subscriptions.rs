@@ -93,7 +93,7 @@ impl ConsumerGroup {
         };
         let Some(topics) = matching_topics(&step.cx.image, &pattern, self.principal.as_deref()) else { return };
         let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
-        if !step.cx.memory.pool.fits_hard_limit(more * MATCHED_TOPIC_BYTES) {
+        if !step.cx.memory.pool.fits_with_reserve(more * MATCHED_TOPIC_BYTES) {
             let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
             return step.cx.memory.pool.warn(step.cx.now.mono_ms, MemoryLimit::Members, consequence);
         }

@@ -48,7 +48,7 @@ impl MetadataImage {
     }
 
     /// Whether no other node has a part in the cluster, has a replica, or is known to follow it from another region.
-    pub fn is_cluster_of(&self, node_id: i32) -> bool {
+    pub fn has_only_node(&self, node_id: i32) -> bool {
         let names_others = self.names_peer_of(node_id) || self.names_other_region() || self.has_follower_region();
         !names_others && self.partitions().all(|it| it.replicas == [node_id])
     }

@@ -68,7 +68,8 @@ impl<S: Storage> Partitions<S> {
         let (producers, memory) = (&mut partition.producers, &mut self.producer_memory);
 
         let is_new = !producers.is_known(batch.producer_id);
-        let may_abort_more = producers.transactions.aborted.len() <= FEW_ABORTED_MAX || memory.pool.fits_hard_limit(1);
+        let may_abort_more =
+            producers.transactions.aborted.len() <= FEW_ABORTED_MAX || memory.pool.fits_with_reserve(1);
         let begins_transaction = params.txn_verification.is_some()
             && producers.transactions.open_transaction(batch.producer_id).is_none()
             && producers.check(batch) == Ok(None);

@@ -1,4 +1,4 @@
-//! WriteTxnMarkers, key 27, versions 1 and 2; 0 where versions that Kafka 4.0 removed are served.
+//! WriteTxnMarkers, key 27, versions 1 and 2. Version 0 is served too if `legacy.clients` allows old versions.
 //!
 //! Behaviour: another broker's coordinator, or an administrator who aborts a hanging transaction, appends markers. Each
 //! partition succeeds once its marker is committed.
@@ -26,7 +26,7 @@ use protocol::messages::write_txn_markers::{
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
-/// Sends the markers to the partitions' owners.
+/// Sends each marker to the shard that owns its partition.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let (body, times) = request.body(decision_times::decode)?;
     let mut parts = SplitRequest::new();

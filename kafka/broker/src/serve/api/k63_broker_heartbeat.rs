@@ -4,13 +4,13 @@
 //! controlled shutdown.
 //!
 //! KIPs: 631, 858 (failed directories), 1066 (cordoned directories). Deviations: a heartbeat that changes nothing does
-//! not wait for earlier changes to be committed. A Ringlog broker's heartbeat carries a [`DiskReport`], a [`Reading`]
+//! not wait for earlier changes to be committed. A Ringlog broker's heartbeat carries a [`HealthReport`], a [`Reading`]
 //! of its clock and its [`Generations`], and waits for a commit only to end a controlled shutdown.
 
 use super::controller_request::{Change, ControllerResponse, Planning};
 use crate::controller::clocks::{Reading, TimedResponse};
-use crate::controller::disk_report::{DiskReport, FIXED_BYTES};
 use crate::controller::generations::Generations;
+use crate::controller::health_report::{FIXED_BYTES, HealthReport};
 use crate::controller::plan::Plan;
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
@@ -23,8 +23,8 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     let body = request.body(BrokerHeartbeatRequest::decode)?;
     let mut plan = planning.controller.plan();
     if plan.check_broker_epoch(body.broker_id, body.broker_epoch).is_ok() {
-        let report = request.body(|reader, _| DiskReport::decode(reader))?;
-        planning.controller.sessions.touch(plan.image(), body.broker_id, None, planning.now.mono_ms).disks = report;
+        let report = request.body(|reader, _| HealthReport::decode(reader))?;
+        planning.controller.sessions.touch(plan.image(), body.broker_id, None, planning.now.mono_ms).health = report;
         let field = request.body(|reader, _| tags::find(tags::DIRECTORY_GENERATIONS, reader, FIXED_BYTES))?;
         planning.controller.generations.note(body.broker_id, field.map(Generations::decode).unwrap_or_default());
     }

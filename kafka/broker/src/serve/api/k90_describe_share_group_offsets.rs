@@ -150,7 +150,7 @@ pub(crate) fn read_offsets<S: Storage>(
     broker
         .share_offset_requests
         .insert(id, PendingDescribeOffsets { origin, header, groups, local, offsets: HashMap::new(), missing });
-    broker.send_to_owners(id, lookups);
+    broker.send_to_shards(id, lookups);
     resolve(broker, id, |_| {});
 }
 

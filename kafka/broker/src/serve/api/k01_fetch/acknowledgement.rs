@@ -56,7 +56,7 @@ pub(super) fn handle<S: Storage>(
     parts.sort_unstable_by_key(|(_, _, key, _)| *key);
     parts.dedup_by_key(|(_, _, key, _)| *key);
     let request_id = broker.pending_requests.next_id();
-    broker.send_to_owners(request_id, parts);
+    broker.send_to_shards(request_id, parts);
     Ok(())
 }
 

@@ -16,7 +16,7 @@ const _: () = assert!(BrokerHeartbeatRequest::VERSIONS.max == 2, "check FIXED_BY
 
 /// The default value represents a broker that sends no report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct DiskReport {
+pub(crate) struct HealthReport {
     /// No log directory that takes new partitions is healthy.
     pub(crate) is_unwritable: bool,
     pub(crate) is_hanging: bool,
@@ -26,7 +26,7 @@ pub(crate) struct DiskReport {
     pub(crate) has_unreachable_peers: bool,
 }
 
-impl DiskReport {
+impl HealthReport {
     /// Writes the body of `request` with this report as its last tagged field.
     pub(crate) fn encode(
         self,
@@ -47,11 +47,11 @@ impl DiskReport {
     }
 
     /// Reads the body of a heartbeat.
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<DiskReport, DecodeError> {
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<HealthReport, DecodeError> {
         let Some(mut field) = tags::find(tags::DISK_REPORT, reader, FIXED_BYTES)? else {
-            return Ok(DiskReport::default());
+            return Ok(HealthReport::default());
         };
-        Ok(DiskReport {
+        Ok(HealthReport {
             is_unwritable: field.bool()?,
             is_hanging: field.bool()?,
             latency_ms: field.i64()?.unsigned_abs(),
@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn a_report_round_trips_and_leaves_the_heartbeat_as_it_was() {
         let report =
-            DiskReport { is_unwritable: true, is_hanging: false, latency_ms: 700, has_unreachable_peers: true };
+            HealthReport { is_unwritable: true, is_hanging: false, latency_ms: 700, has_unreachable_peers: true };
         for version in 0..=2 {
             let request = BrokerHeartbeatRequest {
                 offline_log_dirs: vec![Uuid([7; 16]); version as usize],
@@ -79,7 +79,7 @@ mod tests {
             let bytes = writer.into_bytes().unwrap();
 
             assert!(bytes.ends_with(&[0xd8, 0x36, 11, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0xbc, 1]));
-            assert_eq!(DiskReport::decode(&mut Reader::new(&bytes)), Ok(report));
+            assert_eq!(HealthReport::decode(&mut Reader::new(&bytes)), Ok(report));
             assert_eq!(BrokerHeartbeatRequest::decode(&mut Reader::new(&bytes), version), Ok(request));
         }
     }

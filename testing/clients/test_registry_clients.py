@@ -149,6 +149,12 @@ def test_each_client_reads_what_each_writes(node, topic_name, in_header):
     for program in (javascript, go):
         assert call(program, node, jobs) == [ORDER] * 9, program.__name__
 
-    # Go sends Protobuf as text, and the others as descriptors.
-    ids = {(kind, node.api.get(f"/subjects/{topic}-value/versions/latest")["id"]) for kind, topic in written}
-    assert len(ids) == len(FORMATS), ids
+    # Go sends Protobuf as text, and the others as descriptors. Each spelling has its own id, so that Confluent could find it,
+    # but every subject finds them all.
+    latest = {(kind, topic): node.api.get(f"/subjects/{topic}-value/versions/latest") for kind, topic in written}
+    for (kind, topic), own in latest.items():
+        same_format = [it for (other, _), it in latest.items() if other == kind]
+        assert own.get("schemaType") == "PROTOBUF" or {it["id"] for it in same_format} == {own["id"]}, same_format
+        for it in same_format:
+            request = {key: it[key] for key in ("schema", "schemaType", "references") if key in it}
+            assert node.api.post(f"/subjects/{topic}-value", request)["id"] == own["id"], (topic, it)

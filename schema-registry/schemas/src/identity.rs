@@ -10,18 +10,18 @@ pub struct Storable {
     pub text: String,
     /// The text by which Confluent finds a descriptor whose custom options it would have dropped.
     pub lossy_text: Option<String>,
-    /// Whether a serializer repeats this spelling in every lookup, unlike a source file, which a pipeline registers.
-    pub(crate) is_repeated: bool,
+    /// Whether Confluent finds the schema only by this spelling, as it does for Protobuf.
+    pub(crate) is_found_by_spelling: bool,
 }
 
 impl Storable {
     pub(crate) fn plain(text: String) -> Storable {
-        Storable { text, lossy_text: None, is_repeated: false }
+        Storable { text, lossy_text: None, is_found_by_spelling: false }
     }
 
     /// Whether the schema can take the id of an equivalent one with this text. An id has one text under all subjects.
     pub fn can_share(&self, stored: &str) -> bool {
-        !self.is_repeated || protobuf::is_same_spelling(&self.text, stored)
+        !self.is_found_by_spelling || protobuf::is_same_spelling(&self.text, stored)
     }
 }
 

@@ -77,13 +77,11 @@ impl Schema {
 
     /// Text stays as it is, without its comments. A descriptor is printed as Confluent would.
     pub(crate) fn storable(&self, submitted: &str) -> Storable {
-        match descriptor(submitted) {
+        let storable = match descriptor(submitted) {
             Some(file) => self.printed(&file, Form::Canonical),
-            None => Storable {
-                is_repeated: self.is_generated(submitted),
-                ..Storable::plain(spelling::without_comments(submitted))
-            },
-        }
+            None => Storable::plain(spelling::without_comments(submitted)),
+        };
+        Storable { is_found_by_spelling: true, ..storable }
     }
 
     pub(crate) fn storable_normalized(&self, submitted: &str) -> Storable {
@@ -95,7 +93,7 @@ impl Schema {
                 Spelling::Confluent(&self.explicit_in(submitted)),
             )),
         };
-        Storable { is_repeated: true, ..storable }
+        Storable { is_found_by_spelling: true, ..storable }
     }
 
     /// A field counts if the text gives its `json_name` to any field.

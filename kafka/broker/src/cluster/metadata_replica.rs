@@ -271,7 +271,7 @@ impl MetadataReplica {
     /// Forgets the topics that earlier runs deleted, once startup has had time to remove their directories. An id is
     /// normally dropped two snapshots after the deletion. A node that always restarts before then would otherwise keep
     /// the id of every topic that it ever deleted.
-    pub(crate) fn forget_inherited_deletions(&mut self, now: Now) {
+    pub(crate) fn drop_topic_ids_deleted_before_startup(&mut self, now: Now) {
         let Some((ids, due_ms)) = self.inherited_deletions.take() else { return };
         if !self.is_every_log_dir_online() {
             self.inherited_deletions = Some((ids, now.mono_ms + DELETION_MS));

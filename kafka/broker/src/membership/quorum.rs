@@ -162,8 +162,8 @@ impl Membership {
         if self.replica.quorum.deadline_ms().is_some_and(|ms| ms <= now.mono_ms) {
             self.replica.quorum.handle_timeout(now.into());
         }
-        // Drop the ids of topics that were deleted before this process started, so that snapshots stay small.
-        self.replica.forget_inherited_deletions(now);
+        // This keeps snapshots small.
+        self.replica.drop_topic_ids_deleted_before_startup(now);
         let (id, bytes) = self.replica.take_snapshot()?;
         Some(ClusterEffect::StoreSnapshot(id, bytes))
     }
@@ -367,15 +367,20 @@ impl Membership {
         // Brokers that are not voters must first discover this controller. While slow disks extend the quorum's
         // timeouts, that takes longer, so their sessions are extended too.
         controller.sessions.extend_for_controller_discovery(&image, self.replica.quorum.timeout_extension_ms());
+
+        // A `Plan` collects the records of one metadata change, like Kafka's `ControllerResult`.
         let mut plan = controller.plan();
 
         // The previous controller failed in the middle of a metadata transaction (KIP-868), so abort that transaction.
         if self.replica.is_in_transaction() {
             plan.abort_transaction();
         }
+        // The bootstrap records must precede the broker's registration. `activate` does not repeat them.
         plan.bootstrap();
         plan.register_single_node_broker(self.lifecycle.incarnation);
         plan.activate();
+
+        // Apply the records in memory, and queue their append.
         controller.stage(plan);
         self.next_preferred_election_ms = cx.now.mono_ms.saturating_add(cluster.rebalance_interval_ms.unwrap_or(0));
         Some(controller)

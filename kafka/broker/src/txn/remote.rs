@@ -29,6 +29,7 @@ pub(crate) enum TxnCall {
     Markers(Vec<MarkersWithEpoch>),
 }
 
+/// Sends a request on the shard's outbound connections (`links`), its counterpart of Kafka's `NetworkClient`.
 fn call_broker(cx: &mut Context<'_>, id: i32, channel: Channel, call: Call, purpose: TxnCall) {
     match cx.image.broker_address(id) {
         Some(to) => cx.links.call(&to, channel, call, purpose, cx.now.mono_ms + CALL_MS),

@@ -19,7 +19,7 @@ use crate::group::coordinator::GroupCoordinator;
 use crate::group::effects::{GroupContext, Reply, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::modern::{
-    DeferredReply, MemberState, Step, check_id_lengths, check_member_record, reported_or_previous,
+    DeferredReply, GroupUpdate, MemberState, check_id_lengths, check_member_record, reported_or_previous,
 };
 use crate::group::state::{CONSUMER, Group};
 use crate::group::timers::Timer;
@@ -50,12 +50,12 @@ impl GroupCoordinator {
         let replaces_consumer = matches!(&joining, JoinKind::Replacing(old) if state.members.get(old).is_some_and(|member| !member.is_classic()));
 
         let Some(state) = group.kind.of_mut::<ConsumerGroup>() else { return false };
-        let mut step = Step::new(&mut self.cx, &group.id);
+        let mut update = GroupUpdate::new(&mut self.cx, &group.id);
         if let JoinKind::Replacing(old) = joining {
-            state.replace_static_member(&mut step, &old, &id);
+            state.replace_static_member(&mut update, &old, &id);
         }
-        let reply = state.classic_join(&mut step, &id, request);
-        let records = step.records;
+        let reply = state.classic_join(&mut update, &id, request);
+        let records = update.records;
         let deferred = Some(DeferredReply { to, reply: Reply::Join(reply) });
 
         // The replaced member may have been the last one that used the consumer protocol.
@@ -124,17 +124,17 @@ impl ConsumerGroup {
     }
 
     /// Runs a validated JoinGroup as a heartbeat. Unlike in a classic group, it does not wait for the other members.
-    fn classic_join(&mut self, step: &mut Step<'_>, id: &MemberId, request: &JoinRequest) -> JoinReply {
+    fn classic_join(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId, request: &JoinRequest) -> JoinReply {
         let before = self.members.get(id).map(|member| &member.metadata);
-        let (metadata, owned) = metadata_of_join(step.cx, before, request);
-        let subscription_changed = self.update_member_metadata(step, id, metadata);
-        self.update_target_and_reconcile(step, id, subscription_changed, Some(&owned));
+        let (metadata, owned) = metadata_of_join(update.cx, before, request);
+        let subscription_changed = self.update_member_metadata(update, id, metadata);
+        self.update_target_and_reconcile(update, id, subscription_changed, Some(&owned));
 
         // The member has rejoined within its rebalance timeout. It now has the same timeout for sending SyncGroup.
-        step.cx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
-        self.restart_session(step.cx, step.group, id);
-        let sync = Timer::MemberSync(step.group.clone(), id.clone());
-        step.cx.set_timer(sync, timeout_ms(request.rebalance_timeout_ms));
+        update.cx.timers.cancel(Timer::Rebalance(update.group.clone(), id.clone()));
+        self.restart_session(update.cx, update.group, id);
+        let sync = Timer::MemberSync(update.group.clone(), id.clone());
+        update.cx.set_timer(sync, timeout_ms(request.rebalance_timeout_ms));
         JoinReply {
             error: ErrorCode::None,
             generation: self.members.get(id).map_or(-1, |member| member.epoch),
@@ -271,7 +271,7 @@ impl Group {
         let Some(state) = self.kind.of_mut::<ConsumerGroup>() else {
             return vec![Err(ErrorCode::UnknownMemberId); leaving.len()];
         };
-        let mut step = Step::new(cx, &self.id);
+        let mut update = GroupUpdate::new(cx, &self.id);
         let mut outcomes = Vec::with_capacity(leaving.len());
         for leaving in leaving {
             // An administrator names only the instance id.
@@ -281,9 +281,9 @@ impl Group {
                 .find_member(&self.id, &id, leaving.instance.as_ref())
                 .map(|_| id)
                 .map_err(|refused| refused.error);
-            outcomes.push(found.map(|id| state.fence(&mut step, &id)));
+            outcomes.push(found.map(|id| state.fence(&mut update, &id)));
         }
-        let records = step.records;
+        let records = update.records;
         self.store_and_maybe_downgrade(cx, records, None);
         outcomes
     }

@@ -18,8 +18,8 @@ use crate::group::hold::HeldHeartbeat;
 use crate::group::ids::{GroupId, InstanceId, MemberId, RequestTicket};
 use crate::group::limits::PATTERNS_MAX;
 use crate::group::modern::{
-    self, DeferredReply, GroupError, INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, Step,
-    reported_or_previous,
+    self, DeferredReply, GroupError, GroupUpdate, INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState,
+    STATIC_LEAVE_EPOCH, reported_or_previous,
 };
 use crate::group::records::GroupRecord;
 use crate::group::state::Group;
@@ -238,16 +238,17 @@ impl GroupCoordinator {
         ConsumerGroup::check_epoch(member, request.epoch, request.owned.as_ref())?;
         state.check_pattern(request)?;
 
-        // A client reports its partitions only when they change, or after an error. If it never received those that it
-        // must now revoke, nothing changes for it, so ask for the report with a retriable error.
-        if request.owned.is_none() && state.ignored_reports.remove(&request.member) {
+        // A client sends its owned partitions only when they change, or after an error. A member that never received the
+        // partitions that it must now revoke sees no change, and would stall the rebalance. So make it send them again.
+        // COORDINATOR_LOAD_IN_PROGRESS is the error that clients retry with no other effect.
+        if request.owned.is_none() && state.must_resend_owned.remove(&request.member) {
             let message = "the coordinator needs the member's owned partitions again";
             return Err(GroupError::new(ErrorCode::CoordinatorLoadInProgress, message));
         }
 
-        let mut step = Step::new(&mut self.cx, id);
-        let reply = state.heartbeat(&mut step, request);
-        let records = step.records;
+        let mut update = GroupUpdate::new(&mut self.cx, id);
+        let reply = state.heartbeat(&mut update, request);
+        let records = update.records;
 
         // A response with nothing new may be held back like a long poll (`group/hold.rs`), so that the member learns of
         // the next change at once.
@@ -292,16 +293,16 @@ impl GroupCoordinator {
         // it, and so share one allocation.
         let group = find_group(&mut self.groups, &request.group)?;
         let (id, state) = group.as_consumer_mut()?;
-        let mut step = Step { cx: &mut self.cx, group: id, records };
+        let mut update = GroupUpdate { cx: &mut self.cx, group: id, records };
 
         // A static member that returns inherits its assignment, so that its restart needs no rebalance. For any other
         // member, this step does nothing.
         match joining {
-            JoinKind::Replacing(old) => state.replace_static_member(&mut step, &old, &request.member),
+            JoinKind::Replacing(old) => state.replace_static_member(&mut update, &old, &request.member),
             JoinKind::Direct => state.reset_epoch_if_static_rejoin(&request.member),
         }
-        let reply = state.heartbeat(&mut step, request);
-        let mut records = step.records;
+        let reply = state.heartbeat(&mut update, request);
+        let mut records = update.records;
 
         // A first member that subscribes to no topic does not bump the group epoch, so no record has the new group's
         // initial epochs yet. Write them now.
@@ -322,14 +323,14 @@ impl GroupCoordinator {
         let reply =
             HeartbeatReply { member: request.member.clone(), epoch: request.epoch, interval_ms: 0, assignment: None };
         let deferred = DeferredReply { to, reply: Reply::ConsumerHeartbeat(Ok(reply)) };
-        let mut step = Step::new(&mut self.cx, id);
+        let mut update = GroupUpdate::new(&mut self.cx, id);
         if request.epoch == STATIC_LEAVE_EPOCH {
-            state.leave_static(&mut step, &request.member);
-            let records = step.records;
+            state.leave_static(&mut update, &request.member);
+            let records = update.records;
             group.store(&mut self.cx, records, Some(deferred));
         } else {
-            state.fence(&mut step, &request.member);
-            let records = step.records;
+            state.fence(&mut update, &request.member);
+            let records = update.records;
             group.store_and_maybe_downgrade(&mut self.cx, records, Some(deferred));
         }
         Ok(())
@@ -349,12 +350,12 @@ impl GroupCoordinator {
         let (id, state) = group.as_consumer_mut()?;
         let member = state.find_member(id, &waiting.member, waiting.instance.as_ref())?;
         ConsumerGroup::check_epoch(member, waiting.epoch, None)?;
-        let mut step = Step::new(&mut self.cx, id);
-        let assignment_changed = state.update_target_and_reconcile(&mut step, &waiting.member, false, None);
-        if step.records.is_empty() {
+        let mut update = GroupUpdate::new(&mut self.cx, id);
+        let assignment_changed = state.update_target_and_reconcile(&mut update, &waiting.member, false, None);
+        if update.records.is_empty() {
             return Ok(None);
         }
-        records.append(&mut step.records);
+        records.append(&mut update.records);
         Ok(Some(state.reply(&self.cx, id, &waiting.member, assignment_changed)))
     }
 
@@ -396,23 +397,23 @@ impl ConsumerGroup {
     /// The partitions that the heartbeat reports as owned are ignored unless the heartbeat has the member's current
     /// epoch. A delayed heartbeat, or one that rejoins, may predate partitions that were assigned since. The response
     /// carries the current epoch, with which the member has to report its partitions again.
-    fn heartbeat(&mut self, step: &mut Step<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
+    fn heartbeat(&mut self, update: &mut GroupUpdate<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
         self.principal.clone_from(&request.principal);
         let id = &request.member;
         let before = self.members.get(id);
         let is_current = before.is_none_or(|member| member.epoch == request.epoch);
         let owned = request.owned.as_ref().filter(|_| is_current);
         let metadata = request.metadata(before.map(|member| &member.metadata));
-        let subscription_changed = self.update_member_metadata(step, id, metadata);
-        let assignment_changed = self.update_target_and_reconcile(step, id, subscription_changed, owned);
+        let subscription_changed = self.update_member_metadata(update, id, metadata);
+        let assignment_changed = self.update_target_and_reconcile(update, id, subscription_changed, owned);
         let must_revoke = self.members.get(id).is_some_and(|member| member.state == MemberState::UnrevokedPartitions);
         if must_revoke && !is_current && request.owned.is_some() {
-            self.ignored_reports.insert(id.clone());
+            self.must_resend_owned.insert(id.clone());
         } else {
-            self.ignored_reports.remove(id);
+            self.must_resend_owned.remove(id);
         }
-        self.restart_session(step.cx, step.group, id);
-        self.reply(step.cx, step.group, id, assignment_changed || request.is_full())
+        self.restart_session(update.cx, update.group, id);
+        self.reply(update.cx, update.group, id, assignment_changed || request.is_full())
     }
 
     /// The member's heartbeat interval. It is shorter while the member waits for other members to release partitions of

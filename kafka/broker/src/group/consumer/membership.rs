@@ -7,7 +7,7 @@ use super::records;
 use super::state::{ConsumerGroup, Owner};
 use crate::group::effects::{GroupContext, timeout_ms};
 use crate::group::ids::{GroupId, InstanceId, MemberId};
-use crate::group::modern::{self, GroupError, MemberState, STATIC_LEAVE_EPOCH, Step, cancel_timers};
+use crate::group::modern::{self, GroupError, GroupUpdate, MemberState, STATIC_LEAVE_EPOCH, cancel_timers};
 use crate::group::timers::Timer;
 
 /// How a member joins the group.
@@ -64,7 +64,7 @@ impl ConsumerGroup {
 
     /// Moves a static member to a new member id, with its target and current assignment. The group epoch stays.
     /// `new` must not be a member yet, which [`ConsumerGroup::check_instance`] ensures.
-    pub(super) fn replace_static_member(&mut self, step: &mut Step<'_>, old: &MemberId, new: &MemberId) {
+    pub(super) fn replace_static_member(&mut self, update: &mut GroupUpdate<'_>, old: &MemberId, new: &MemberId) {
         let target = self.targets.get(old).cloned();
 
         // Save the epoch in which the member got each partition. Removing the old member id drops those epochs, but
@@ -76,13 +76,13 @@ impl ConsumerGroup {
             .map(|(partition, o)| (*partition, o.since))
             .collect();
         let Some(mut member) = self.remove_member(old) else { return };
-        cancel_timers(step.cx, step.group, old);
-        step.records.extend(records::TYPES.member_tombstones(step.group, old));
+        cancel_timers(update.cx, update.group, old);
+        update.records.extend(records::TYPES.member_tombstones(update.group, old));
 
         // The new process starts at epoch 0, and is reconciled from there.
         member.epoch = 0;
         member.previous_epoch = 0;
-        member.charge_to(new, &step.cx.memory);
+        member.charge_to(new, &update.cx.memory);
         let metadata = member.metadata.clone();
 
         // Insert it without metadata first, so that `put_metadata` adds the subscription to the indexes exactly once.
@@ -90,12 +90,12 @@ impl ConsumerGroup {
         self.put_metadata(new, metadata.clone());
         self.owners
             .extend(since.into_iter().map(|(partition, since)| (partition, Owner { member: new.clone(), since })));
-        step.records.push(records::member_metadata_record(step.group, new, &metadata));
+        update.records.push(records::member_metadata_record(update.group, new, &metadata));
         if let Some(target) = target {
-            step.records.push(records::target_assignment(step.group, new, &target));
+            update.records.push(records::target_assignment(update.group, new, &target));
             self.targets.insert(new.clone(), target);
         }
-        step.records.extend(records::current_assignment(step.group, new, self));
+        update.records.extend(records::current_assignment(update.group, new, self));
     }
 
     /// If `id` is a static member that has left temporarily and now returns under the same member id, resets its epoch
@@ -110,7 +110,7 @@ impl ConsumerGroup {
     /// Adds the member or updates its metadata. Returns whether the group needs a new target assignment.
     pub(super) fn update_member_metadata(
         &mut self,
-        step: &mut Step<'_>,
+        update: &mut GroupUpdate<'_>,
         id: &MemberId,
         metadata: MemberMetadata,
     ) -> bool {
@@ -122,11 +122,11 @@ impl ConsumerGroup {
         let has_names = !metadata.subscribed_topic_names.is_empty();
         let old_pattern = before.and_then(|before| before.pattern().cloned());
         let new_pattern = metadata.pattern().cloned();
-        step.records.push(records::member_metadata_record(step.group, id, &metadata));
+        update.records.push(records::member_metadata_record(update.group, id, &metadata));
         self.put_metadata(id, metadata);
-        self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &step.cx.memory));
-        self.update_patterns(step, old_pattern, new_pattern.clone());
-        self.update_memory_charge(&step.cx.memory);
+        self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &update.cx.memory));
+        self.update_patterns(update, old_pattern, new_pattern.clone());
+        self.update_memory_charge(&update.cx.memory);
 
         // A new member without any topic changes no assignment, so it joins without a bump of the group epoch.
         let resolved = new_pattern.and_then(|pattern| self.patterns.get(&pattern));
@@ -134,24 +134,24 @@ impl ConsumerGroup {
     }
 
     /// Removes a member permanently, which releases its partitions.
-    pub(super) fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        cancel_timers(step.cx, step.group, id);
+    pub(super) fn fence(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId) {
+        cancel_timers(update.cx, update.group, id);
         let Some(member) = self.remove_member(id) else { return };
-        step.records.extend(records::TYPES.member_tombstones(step.group, id));
-        self.update_patterns(step, member.metadata.pattern().cloned(), None);
+        update.records.extend(records::TYPES.member_tombstones(update.group, id));
+        self.update_patterns(update, member.metadata.pattern().cloned(), None);
 
         // Recompute the metadata hash first, because the record of the new group epoch must cover only the topics that
         // are still subscribed.
-        self.refresh_topics(step, true);
-        self.update_memory_charge(&step.cx.memory);
+        self.refresh_topics(update, true);
+        self.update_memory_charge(&update.cx.memory);
 
         // The next heartbeat of any member computes the target assignment for this epoch.
-        self.bump_epoch(step);
+        self.bump_epoch(update);
     }
 
     /// Handles a static member that leaves temporarily. It keeps its assignment until its session expires.
-    pub(super) fn leave_static(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        step.cx.timers.cancel(Timer::Rebalance(step.group.clone(), id.clone()));
+    pub(super) fn leave_static(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId) {
+        update.cx.timers.cancel(Timer::Rebalance(update.group.clone(), id.clone()));
         let Some(member) = self.members.get_mut(id) else { return };
         member.epoch = STATIC_LEAVE_EPOCH;
         let assigned = member.assigned.clone();
@@ -161,7 +161,7 @@ impl ConsumerGroup {
             member.state = MemberState::UnreleasedPartitions;
         }
         self.set_assignment(id, assigned, PartitionSet::new());
-        step.records.extend(records::current_assignment(step.group, id, self));
+        update.records.extend(records::current_assignment(update.group, id, self));
     }
 
     /// Restarts a member's session timeout.

@@ -10,7 +10,7 @@ use super::records;
 use super::state::ConsumerGroup;
 use crate::group::effects::timeout_ms;
 use crate::group::ids::{InstanceId, MemberId};
-use crate::group::modern::{MemberState, Step};
+use crate::group::modern::{GroupUpdate, MemberState};
 use crate::group::timers::Timer;
 use protocol::Uuid;
 use std::borrow::Cow;
@@ -22,52 +22,52 @@ impl ConsumerGroup {
     /// changed.
     pub(super) fn update_target_and_reconcile(
         &mut self,
-        step: &mut Step<'_>,
+        update: &mut GroupUpdate<'_>,
         id: &MemberId,
         subscription_changed: bool,
         owned: Option<&PartitionSet>,
     ) -> bool {
         // The target assignment is stale if the subscriptions or their topics have changed, or if partitions that were
         // left out for lack of memory now fit.
-        if self.refresh_topics(step, subscription_changed)
+        if self.refresh_topics(update, subscription_changed)
             || subscription_changed
-            || self.unassigned_partitions_now_fit(step.cx)
+            || self.unassigned_partitions_now_fit(update.cx)
         {
-            self.bump_epoch(step);
+            self.bump_epoch(update);
         }
-        self.assign_if_due(step);
+        self.assign_if_due(update);
 
         // Only this member is reconciled. Each of the others is reconciled on its own heartbeat, so there is no
         // group-wide barrier.
-        self.reconcile(step, id, owned)
+        self.reconcile(update, id, owned)
     }
 
     /// Bumps the group epoch, which marks the target assignment as stale.
-    pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
+    pub(super) fn bump_epoch(&mut self, update: &mut GroupUpdate<'_>) {
         self.epoch = self.epoch.saturating_add(1);
-        step.records.push(records::group_epoch(step.group, self));
-        tracing::debug!(group = %step.group, epoch = self.epoch, "the group epoch was bumped");
+        update.records.push(records::group_epoch(update.group, self));
+        tracing::debug!(group = %update.group, epoch = self.epoch, "the group epoch was bumped");
     }
 
     /// Computes the target assignment if the group epoch is ahead of the assignment epoch. Within
     /// `consumer.assignment.interval.ms` of the previous assignment, this function sets a timer instead, so that
     /// several changes share one assignment (KIP-1263).
-    pub(super) fn assign_if_due(&mut self, step: &mut Step<'_>) {
+    pub(super) fn assign_if_due(&mut self, update: &mut GroupUpdate<'_>) {
         if self.epoch == self.assignment_epoch || self.members.is_empty() {
             return;
         }
-        let interval_ms = step.cx.group_config_u64(step.group, "consumer.assignment.interval.ms");
-        if step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
-            self.compute_target_assignment(step);
+        let interval_ms = update.cx.group_config_u64(update.group, "consumer.assignment.interval.ms");
+        if update.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+            self.compute_target_assignment(update);
         }
     }
 
-    fn compute_target_assignment(&mut self, step: &mut Step<'_>) {
+    fn compute_target_assignment(&mut self, update: &mut GroupUpdate<'_>) {
         // Reserve memory for the subscribed partitions (`memory.rs`). Partitions that do not fit the memory limit are
         // not passed to the assignor.
-        self.reserve_memory(step.cx);
-        let assignor = self.assignor(step.cx.settings.consumer.default_assignor());
-        let targets = assignor.assign(&self.assignment_spec(step));
+        self.reserve_memory(update.cx);
+        let assignor = self.assignor(update.cx.settings.consumer.default_assignor());
+        let targets = assignor.assign(&self.assignment_spec(update));
         assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
 
         // Write only the targets that changed, which with a sticky assignor are few.
@@ -75,17 +75,17 @@ impl ConsumerGroup {
         for (id, target) in ids.into_iter().zip(targets) {
             let is_same = self.targets.get(&id).map_or(target.is_empty(), |before| **before == target);
             if !is_same {
-                step.records.push(records::target_assignment(step.group, &id, &target));
+                update.records.push(records::target_assignment(update.group, &id, &target));
                 self.targets.insert(id, Arc::new(target));
             }
         }
 
         // The record with the assignment epoch comes last, so that the log never has the new epoch without its targets.
         self.assignment_epoch = self.epoch;
-        self.assigned_wall_ms = step.cx.now.wall_ms;
-        step.records.push(records::assignment_epoch(step.group, self));
+        self.assigned_wall_ms = update.cx.now.wall_ms;
+        update.records.push(records::assignment_epoch(update.group, self));
         tracing::info!(
-            group = %step.group, epoch = self.epoch, members = self.members.len(), assignor = assignor.name(), "partitions assigned"
+            group = %update.group, epoch = self.epoch, members = self.members.len(), assignor = assignor.name(), "partitions assigned"
         );
     }
 
@@ -101,8 +101,8 @@ impl ConsumerGroup {
         winner.and_then(|(name, _)| Assignor::named(name)).unwrap_or(default)
     }
 
-    fn assignment_spec(&self, step: &Step<'_>) -> Spec {
-        let image = &step.cx.image;
+    fn assignment_spec(&self, update: &GroupUpdate<'_>) -> Spec {
+        let image = &update.cx.image;
         let topics = self.reservation.topics.clone();
         let nothing = Arc::new(PartitionSet::new());
         let of = |((id, member), topics): ((&MemberId, &ConsumerMember), _)| SpecMember {
@@ -115,7 +115,12 @@ impl ConsumerGroup {
     }
 
     /// Moves a member towards its target as far as is possible now. Returns whether its assigned partitions changed.
-    pub(super) fn reconcile(&mut self, step: &mut Step<'_>, id: &MemberId, owned: Option<&PartitionSet>) -> bool {
+    pub(super) fn reconcile(
+        &mut self,
+        update: &mut GroupUpdate<'_>,
+        id: &MemberId,
+        owned: Option<&PartitionSet>,
+    ) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let nothing = PartitionSet::new();
         let mut target = Cow::Borrowed(self.targets.get(id).map_or(&nothing, |target| &**target));
@@ -123,7 +128,7 @@ impl ConsumerGroup {
         // While the next target assignment is deferred (KIP-1263), the member's target may still have topics that it no
         // longer subscribes to.
         let is_unsubscribed = |topic: &Uuid| {
-            step.cx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.metadata, &topic.name))
+            update.cx.image.topic_by_id(*topic).is_some_and(|topic| !self.subscribes(&member.metadata, &topic.name))
         };
         let is_stale = self.epoch > self.assignment_epoch;
         if is_stale && target.keys().any(is_unsubscribed) {
@@ -158,16 +163,16 @@ impl ConsumerGroup {
             member.state = next.state;
         }
         self.set_assignment(id, next.assigned, next.revoking);
-        self.update_memory_charge(&step.cx.memory);
-        step.records.extend(records::current_assignment(step.group, id, self));
+        self.update_memory_charge(&update.cx.memory);
+        update.records.extend(records::current_assignment(update.group, id, self));
 
         // A member that does not revoke in time blocks the next owner, so it is fenced. Classic members have their
         // deadlines for JoinGroup and SyncGroup instead.
-        let timer = Timer::Rebalance(step.group.clone(), id.clone());
+        let timer = Timer::Rebalance(update.group.clone(), id.clone());
         match next.state {
             _ if is_classic => {}
-            MemberState::UnrevokedPartitions => step.cx.set_timer(timer, rebalance_ms),
-            MemberState::Stable | MemberState::UnreleasedPartitions => step.cx.timers.cancel(timer),
+            MemberState::UnrevokedPartitions => update.cx.set_timer(timer, rebalance_ms),
+            MemberState::Stable | MemberState::UnreleasedPartitions => update.cx.timers.cancel(timer),
         }
         assignment_changed
     }

@@ -10,7 +10,7 @@ use super::subscriptions::Resolved;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::memory::{Charge, MemberMemory};
 use crate::group::modern::{
-    self, GroupError, INITIAL_EPOCH, ModernGroup, NO_TOPICS_HASH, OffsetRules, PersistenceState, Step,
+    self, GroupError, GroupUpdate, INITIAL_EPOCH, ModernGroup, NO_TOPICS_HASH, OffsetRules, PersistenceState,
 };
 use crate::group::records::GroupRecord;
 use protocol::Uuid;
@@ -57,8 +57,9 @@ pub(crate) struct ConsumerGroup {
     pub(crate) checked_topics_version: u64,
     /// When the patterns were last matched, in monotonic milliseconds.
     pub(crate) matched_ms: u64,
-    /// The members that must revoke partitions, and whose last report of owned partitions was ignored for its epoch.
-    pub(super) ignored_reports: std::collections::BTreeSet<MemberId>,
+    /// The members that must revoke partitions, and whose owned partitions were ignored because their heartbeat had a
+    /// stale member epoch.
+    pub(super) must_resend_owned: std::collections::BTreeSet<MemberId>,
     pub(crate) persistence: PersistenceState,
     pub(super) reservation: Reservation,
 }
@@ -109,7 +110,7 @@ impl ConsumerGroup {
         let member = self.members.remove(id)?;
         self.persistence.mark_removed(id);
         self.targets.remove(id);
-        self.ignored_reports.remove(id);
+        self.must_resend_owned.remove(id);
         for partition in member.assigned_or_revoking() {
             self.owners.remove(&partition);
         }
@@ -201,12 +202,12 @@ impl ModernGroup for ConsumerGroup {
         self.reserve_assigned(memory);
     }
 
-    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        ConsumerGroup::fence(self, step, id);
+    fn fence(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId) {
+        ConsumerGroup::fence(self, update, id);
     }
 
-    fn assign_if_due(&mut self, step: &mut Step<'_>) {
-        ConsumerGroup::assign_if_due(self, step);
+    fn assign_if_due(&mut self, update: &mut GroupUpdate<'_>) {
+        ConsumerGroup::assign_if_due(self, update);
     }
 
     fn persistence(&mut self) -> &mut PersistenceState {

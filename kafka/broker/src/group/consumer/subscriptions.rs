@@ -8,7 +8,7 @@ use super::state::ConsumerGroup;
 use crate::Client;
 use crate::access::Access;
 use crate::group::limits::{MATCHED_TOPIC_BYTES, PATTERN_REFRESH_MS_MIN};
-use crate::group::modern::{Step, hash_topics};
+use crate::group::modern::{GroupUpdate, hash_topics};
 use crate::memory::MemoryLimit;
 use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
@@ -50,10 +50,10 @@ pub(super) fn matching_topics(
 impl ConsumerGroup {
     /// Checks the regular expressions and topics again if anything may have changed. Returns whether the subscribed
     /// topics have changed.
-    pub(super) fn refresh_topics(&mut self, step: &mut Step<'_>, subscription_changed: bool) -> bool {
-        let topics_changed = self.checked_topics_version != step.cx.topics_version;
-        let since_ms = step.cx.now.mono_ms.saturating_sub(self.matched_ms);
-        let is_old = since_ms >= step.cx.settings.consumer.regex_refresh_interval_ms;
+    pub(super) fn refresh_topics(&mut self, update: &mut GroupUpdate<'_>, subscription_changed: bool) -> bool {
+        let topics_changed = self.checked_topics_version != update.cx.topics_version;
+        let since_ms = update.cx.now.mono_ms.saturating_sub(self.matched_ms);
+        let is_old = since_ms >= update.cx.settings.consumer.regex_refresh_interval_ms;
 
         // Matching scans all topics, so a burst of topic changes must not trigger it for each one.
         let should_rematch =
@@ -63,48 +63,48 @@ impl ConsumerGroup {
         }
         // The metadata hash covers the group's topics as a whole. It does not change if a regular expression newly
         // matches a topic that another member already subscribes to, so changed matches are tracked separately.
-        let matches_changed = should_rematch && self.match_all(step);
+        let matches_changed = should_rematch && self.match_all(update);
 
         // If the regex refresh was rate-limited, keep the old `checked_topics_version`, so that a later heartbeat
         // retries it.
         if self.patterns.is_empty() || should_rematch {
-            self.checked_topics_version = step.cx.topics_version;
+            self.checked_topics_version = update.cx.topics_version;
         }
-        let hash = hash_topics(&step.cx.image, self.topic_names());
+        let hash = hash_topics(&update.cx.image, self.topic_names());
         std::mem::replace(&mut self.metadata_hash, hash) != hash || matches_changed
     }
 
     /// Matches all regular expressions again. Returns whether any of them matches other topics than before.
-    fn match_all(&mut self, step: &mut Step<'_>) -> bool {
-        let written = step.records.len();
-        self.matched_ms = step.cx.now.mono_ms;
+    fn match_all(&mut self, update: &mut GroupUpdate<'_>) -> bool {
+        let written = update.records.len();
+        self.matched_ms = update.cx.now.mono_ms;
         for text in self.patterns.keys().cloned().collect::<Vec<_>>() {
-            self.match_one(step, &text);
+            self.match_one(update, &text);
         }
-        step.records.len() > written
+        update.records.len() > written
     }
 
     /// Matches one regular expression against all topics, and writes a record if the result has changed.
-    fn match_one(&mut self, step: &mut Step<'_>, text: &Arc<str>) {
+    fn match_one(&mut self, update: &mut GroupUpdate<'_>, text: &Arc<str>) {
         let Ok(pattern) = Pattern::new(text) else {
             // Heartbeats are validated, but a log that Kafka wrote may have an expression that is not supported here.
-            tracing::warn!(group = %step.group, pattern = &**text, "unsupported regex; its earlier matches are kept");
+            tracing::warn!(group = %update.group, pattern = &**text, "unsupported regex; its earlier matches are kept");
             return;
         };
-        let Some(topics) = matching_topics(&step.cx.image, &pattern, self.principal.as_deref()) else { return };
+        let Some(topics) = matching_topics(&update.cx.image, &pattern, self.principal.as_deref()) else { return };
         let more = topics.len().saturating_sub(self.patterns.get(text).map_or(0, |known| known.topics.len()));
-        if !step.cx.memory.pool.fits_with_reserve(more * MATCHED_TOPIC_BYTES) {
+        if !update.cx.memory.pool.fits_with_reserve(more * MATCHED_TOPIC_BYTES) {
             let consequence = "a consumer group's regular expression misses new topics until it is refreshed";
-            return step.cx.memory.pool.warn(step.cx.now.mono_ms, MemoryLimit::Members, consequence);
+            return update.cx.memory.pool.warn(update.cx.now.mono_ms, MemoryLimit::Members, consequence);
         }
 
-        let (version, matched_wall_ms) = (step.cx.image.end_offset(), step.cx.now.wall_ms);
+        let (version, matched_wall_ms) = (update.cx.image.end_offset(), update.cx.now.wall_ms);
         let resolved = Resolved { topics: Arc::new(topics), version, matched_wall_ms };
         let known = self.patterns.get(text).filter(|known| known.matched_wall_ms > 0);
         if known.is_none_or(|known| known.topics != resolved.topics) {
-            step.records.push(records::pattern(step.group, text, &resolved));
+            update.records.push(records::pattern(update.group, text, &resolved));
             self.patterns.insert(text.clone(), resolved);
-            self.update_memory_charge(&step.cx.memory);
+            self.update_memory_charge(&update.cx.memory);
         }
     }
 
@@ -112,7 +112,7 @@ impl ConsumerGroup {
     /// no member uses is removed.
     pub(super) fn update_patterns(
         &mut self,
-        step: &mut Step<'_>,
+        update: &mut GroupUpdate<'_>,
         old_pattern: Option<Arc<str>>,
         new_pattern: Option<Arc<str>>,
     ) {
@@ -122,12 +122,12 @@ impl ConsumerGroup {
         if let Some(text) = old_pattern {
             let has = |member: &ConsumerMember| member.metadata.pattern() == Some(&text);
             if !self.members.values().any(has) && self.patterns.remove(&text).is_some() {
-                step.records.push(records::pattern_tombstone(step.group, &text));
+                update.records.push(records::pattern_tombstone(update.group, &text));
             }
         }
         if let Some(text) = new_pattern.filter(|text| !self.patterns.contains_key(text)) {
             self.patterns.insert(text.clone(), Resolved::default());
-            self.match_one(step, &text);
+            self.match_one(update, &text);
         }
     }
 

@@ -7,16 +7,16 @@
 mod lookup;
 mod membership;
 pub(super) mod records;
-mod step;
 mod store;
+mod update;
 
 pub(crate) use membership::{
     GroupError, INITIAL_EPOCH, JOIN_EPOCH, LEAVE_EPOCH, MemberState, STATIC_LEAVE_EPOCH, cancel_timers,
     check_commit_epoch, check_epoch, check_id_lengths, check_member_record, check_not_blank, check_size, find_member,
     reported_or_previous, unreleased_instance,
 };
-pub(crate) use step::{NO_TOPICS_HASH, Step, hash_topics, partition_count};
 pub(crate) use store::{DeferredReply, PersistenceState};
+pub(crate) use update::{GroupUpdate, NO_TOPICS_HASH, hash_topics, partition_count};
 
 use super::commit::CommitRequest;
 use super::effects::GroupContext;
@@ -50,10 +50,10 @@ pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
     fn is_subscribed_to(&self, topic: &str) -> bool;
 
     /// Removes a member and bumps the group epoch.
-    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId);
+    fn fence(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId);
 
     /// Computes the target assignment if it is stale and may be computed now. Called when `Timer::Assign` fires.
-    fn assign_if_due(&mut self, step: &mut Step<'_>);
+    fn assign_if_due(&mut self, update: &mut GroupUpdate<'_>);
 
     fn persistence(&mut self) -> &mut PersistenceState;
 

@@ -1,11 +1,11 @@
-//! Stores the records of one update (`Step`) of a consumer, share or streams group, and defers its response. The
+//! Stores the records of one `GroupUpdate` of a consumer, share or streams group, and defers its response. The
 //! response waits until those records and all earlier ones of the group are durable, so a client never sees state that
 //! a restart could lose. The exception is a single record that exceeds the maximum batch size, which is never stored.
 //!
 //! A failed append is not rolled back in memory: the members get an error in place of the new state, and retry.
 //! Instead, the group's next update writes a snapshot, which here means all records of the group.
 
-use super::{ModernGroup, Step};
+use super::{GroupUpdate, ModernGroup};
 use crate::group::classic::join::JoinReply;
 use crate::group::classic::sync::SyncReply;
 use crate::group::effects::{Continuation, GroupContext, Reply, append_error};
@@ -125,18 +125,18 @@ impl Group {
         }
 
         tracing::info!(group = %self.id, member = %id, why, "member fenced");
-        let mut step = Step::new(cx, &self.id);
-        state.fence(&mut step, id);
-        let records = step.records;
+        let mut update = GroupUpdate::new(cx, &self.id);
+        state.fence(&mut update, id);
+        let records = update.records;
         self.store_and_maybe_downgrade(cx, records, None);
     }
 
     /// `Timer::Assign` has fired.
     pub(crate) fn on_assignment_due(&mut self, cx: &mut GroupContext) {
         let GroupKind::Modern(state) = &mut self.kind else { return };
-        let mut step = Step::new(cx, &self.id);
-        state.assign_if_due(&mut step);
-        let records = step.records;
+        let mut update = GroupUpdate::new(cx, &self.id);
+        state.assign_if_due(&mut update);
+        let records = update.records;
         self.store(cx, records, None);
     }
 
@@ -159,7 +159,7 @@ impl Group {
         }
         let last = state.persistence().last_append;
         match deferred {
-            // This step changed nothing, but its response may reveal the state of an append that is still in flight.
+            // This update changed nothing, but its response may reveal the state of an append that is still in flight.
             Some(deferred) if records.is_empty() => match last.and_then(|token| cx.deferred_replies(token)) {
                 Some(others) => others.push(deferred),
                 None => deferred.complete(cx, Ok(())),

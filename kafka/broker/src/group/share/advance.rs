@@ -5,7 +5,7 @@ use super::assignor::{self, Topic};
 use super::records;
 use super::state::{Assignment, ShareGroup};
 use crate::group::ids::MemberId;
-use crate::group::modern::{ModernGroup, Step, hash_topics, partition_count};
+use crate::group::modern::{GroupUpdate, ModernGroup, hash_topics, partition_count};
 use crate::io::PartitionKey;
 use crate::metadata::MetadataImage;
 use protocol::btree::CollectBTree;
@@ -13,20 +13,20 @@ use std::collections::BTreeSet;
 
 impl ShareGroup {
     /// Returns whether the member's partitions have changed.
-    pub(super) fn advance(&mut self, step: &mut Step<'_>, id: &MemberId, subscription_changed: bool) -> bool {
+    pub(super) fn advance(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId, subscription_changed: bool) -> bool {
         // Compare the subscriptions with the topics only if either may have changed.
         let mut is_stale = subscription_changed;
-        if self.checked_topics_version.replace(step.cx.topics_version) != Some(step.cx.topics_version) || is_stale {
-            let lacks_state = !self.uninitialized(&step.cx.image).is_empty();
+        if self.checked_topics_version.replace(update.cx.topics_version) != Some(update.cx.topics_version) || is_stale {
+            let lacks_state = !self.uninitialized(&update.cx.image).is_empty();
             self.initialize_ms = lacks_state.then_some(self.initialize_ms.unwrap_or(0));
             is_stale = is_stale
-                || hash_topics(&step.cx.image, self.subscribed()) != self.metadata_hash
-                || (self.epoch == self.assignment_epoch && self.has_unassigned(&step.cx.image));
+                || hash_topics(&update.cx.image, self.subscribed()) != self.metadata_hash
+                || (self.epoch == self.assignment_epoch && self.has_unassigned(&update.cx.image));
         }
         if is_stale {
-            self.bump_epoch(step);
+            self.bump_epoch(update);
         }
-        self.assign_if_due(step);
+        self.assign_if_due(update);
 
         // Nothing needs to be revoked first, so the member takes its target in one step.
         let epoch = self.assignment_epoch;
@@ -37,36 +37,36 @@ impl ShareGroup {
         // The target may be older than the subscription.
         let mut partitions = member.target.clone();
         partitions
-            .retain(|id, _| step.cx.image.topic_by_id(*id).is_some_and(|it| member.metadata.subscribes_to(&it.name)));
+            .retain(|id, _| update.cx.image.topic_by_id(*id).is_some_and(|it| member.metadata.subscribes_to(&it.name)));
         let has_changed = partitions != member.current.partitions;
 
         let previous_epoch =
             if member.current.epoch == epoch { member.current.previous_epoch } else { member.current.epoch };
         member.current = Assignment { epoch, previous_epoch, partitions };
-        step.records.push(records::current_assignment(step.group, id, &member.current));
+        update.records.push(records::current_assignment(update.group, id, &member.current));
         has_changed
     }
 
-    pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
+    pub(super) fn bump_epoch(&mut self, update: &mut GroupUpdate<'_>) {
         self.epoch = self.epoch.saturating_add(1);
-        self.metadata_hash = hash_topics(&step.cx.image, self.subscribed());
-        step.records.push(records::group_epoch(step.group, self));
+        self.metadata_hash = hash_topics(&update.cx.image, self.subscribed());
+        update.records.push(records::group_epoch(update.group, self));
 
         // No heartbeat will compute the empty assignment (KAFKA-20442).
         if self.members.is_empty() {
             self.assignment_epoch = self.epoch;
-            step.records.push(records::assignment_epoch(step.group, self));
+            update.records.push(records::assignment_epoch(update.group, self));
         }
     }
 
-    pub(super) fn try_assign(&mut self, step: &mut Step<'_>) {
-        let interval_ms = step.cx.group_config_u64(step.group, "share.assignment.interval.ms");
-        if !step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+    pub(super) fn try_assign(&mut self, update: &mut GroupUpdate<'_>) {
+        let interval_ms = update.cx.group_config_u64(update.group, "share.assignment.interval.ms");
+        if !update.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             return;
         }
 
         let before = Vec::from_iter(self.members.values().map(|member| &member.target));
-        let targets = assignor::assign(&self.assignable(&step.cx.image), &before);
+        let targets = assignor::assign(&self.assignable(&update.cx.image), &before);
         assert_eq!(targets.len(), self.members.len(), "the assignor returns one target per member");
 
         // An assignment that changes nothing would make the partitions that are being initialized wait another
@@ -77,14 +77,14 @@ impl ShareGroup {
 
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if member.target != target {
-                step.records.push(records::target_assignment(step.group, id, &target));
+                update.records.push(records::target_assignment(update.group, id, &target));
                 member.target = target;
             }
         }
 
-        (self.assignment_epoch, self.assigned_wall_ms) = (self.epoch, step.cx.now.wall_ms);
-        step.records.push(records::assignment_epoch(step.group, self));
-        tracing::info!(group = %step.group, epoch = self.epoch, members = self.members.len(), "share partitions assigned");
+        (self.assignment_epoch, self.assigned_wall_ms) = (self.epoch, update.cx.now.wall_ms);
+        update.records.push(records::assignment_epoch(update.group, self));
+        tracing::info!(group = %update.group, epoch = self.epoch, members = self.members.len(), "share partitions assigned");
     }
 
     /// Subscribed partitions without state.

@@ -14,7 +14,7 @@ use crate::group::coordinator::GroupCoordinator;
 use crate::group::effects::{GroupContext, Reply};
 use crate::group::ids::{GroupId, RequestTicket};
 use crate::group::limits::{SHARE_INITIALIZE_BACKOFF_MS, SHARE_RESET_ATTEMPTS_MAX};
-use crate::group::modern::{DeferredReply, Step, partition_count};
+use crate::group::modern::{DeferredReply, GroupUpdate, partition_count};
 use crate::group::state::Group;
 use crate::io::{Now, PartitionKey};
 use crate::share_state::{Operation, ShareKey};
@@ -107,20 +107,20 @@ impl GroupCoordinator {
                 );
             }
         } else {
-            self.begin_change(id, Cause::Subscription, None, |state, step| state.plan_initialization(step, starts));
+            self.begin_change(id, Cause::Subscription, None, |state, update| state.plan_initialization(update, starts));
         }
     }
 
     /// Resets start offsets in a new state epoch, which fences leaders that have cached the old state.
     pub(super) fn begin_reset(&mut self, id: &GroupId, cause: Cause, starts: Vec<(PartitionKey, i64)>, attempt: u32) {
-        self.begin_change(id, cause, Some(attempt), |state, step| {
+        self.begin_change(id, cause, Some(attempt), |state, update| {
             // Leaders rewind state in odd epochs. In the same epoch, the share coordinator could take the reset for a
             // duplicate.
             if state.epoch % 2 == 0 {
-                state.bump_epoch(step);
+                state.bump_epoch(update);
             }
-            state.bump_epoch(step);
-            state.plan_initialization(step, starts)
+            state.bump_epoch(update);
+            state.plan_initialization(update, starts)
         });
     }
 
@@ -129,15 +129,15 @@ impl GroupCoordinator {
         id: &GroupId,
         cause: Cause,
         attempt: Option<u32>,
-        plan: impl FnOnce(&mut ShareGroup, &mut Step<'_>) -> Operations,
+        plan: impl FnOnce(&mut ShareGroup, &mut GroupUpdate<'_>) -> Operations,
     ) {
         self.share_changes.next_token += 1;
         let (token, mut operations) = (self.share_changes.next_token, Vec::new());
-        self.share_step(id, |state, step| {
+        self.share_step(id, |state, update| {
             assert!(state.change.is_none(), "a group has one change at a time");
             state.change = Some(token);
-            operations = plan(state, step);
-            step.records.push(records::state_topics(step.group, state));
+            operations = plan(state, update);
+            update.records.push(records::state_topics(update.group, state));
             Some(DeferredReply { to: RequestTicket(token), reply: Reply::ShareIntent(Ok(())) })
         });
 
@@ -206,21 +206,21 @@ impl GroupCoordinator {
 
         match (&change.cause, failure) {
             (Cause::Subscription, Some(_)) => {}
-            (Cause::Subscription, None) => self.share_step(id, |state, step| {
+            (Cause::Subscription, None) => self.share_step(id, |state, update| {
                 if let Some(error) = partial_failure {
                     let partitions = change.errors.len();
                     tracing::warn!(
                         group = %id, partitions, ?error,
                         "share partitions were not initialized and stay unassigned; check __share_group_state, and delete unused share groups"
                     );
-                    state.initialize_ms = Some(step.cx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
+                    state.initialize_ms = Some(update.cx.now.mono_ms + SHARE_INITIALIZE_BACKOFF_MS);
                 }
-                state.record_outcome(step, &change);
+                state.record_outcome(update, &change);
                 None
             }),
             (Cause::Offsets(to, _), Some(error)) => self.cx.reply(*to, Reply::ShareOffsets(Err(error.into()))),
-            (Cause::Offsets(to, topics), None) => self.share_step(id, |state, step| {
-                state.record_outcome(step, &change);
+            (Cause::Offsets(to, topics), None) => self.share_step(id, |state, update| {
+                state.record_outcome(update, &change);
                 let mut topics = topics.clone();
                 for topic in &mut topics {
                     topic.error = topic.error.take().or(change.topic_error(topic.id).map(Into::into));
@@ -249,9 +249,13 @@ impl ShareGroup {
     }
 
     /// `starts` are existing partitions with their start offsets.
-    pub(super) fn plan_initialization(&mut self, step: &Step<'_>, starts: Vec<(PartitionKey, i64)>) -> Operations {
+    pub(super) fn plan_initialization(
+        &mut self,
+        update: &GroupUpdate<'_>,
+        starts: Vec<(PartitionKey, i64)>,
+    ) -> Operations {
         let plan = |(key, start_offset): (PartitionKey, i64)| {
-            let new = || StateTopic { name: step.cx.image.topic_name(key.topic).into(), ..StateTopic::default() };
+            let new = || StateTopic { name: update.cx.image.topic_name(key.topic).into(), ..StateTopic::default() };
             let topic = self.topics.entry(key.topic).or_insert_with(new);
             topic.initializing.insert(key.index);
             topic.is_deleting = false;
@@ -261,17 +265,17 @@ impl ShareGroup {
     }
 
     /// Covers every partition, because an interrupted deletion no longer records which ones had state.
-    pub(super) fn plan_deletion(&mut self, step: &Step<'_>, is_wanted: &dyn Fn(Uuid) -> bool) -> Operations {
+    pub(super) fn plan_deletion(&mut self, update: &GroupUpdate<'_>, is_wanted: &dyn Fn(Uuid) -> bool) -> Operations {
         let mut operations = Vec::new();
         for (id, topic) in self.topics.iter_mut().filter(|(id, _)| is_wanted(**id)) {
             *topic = StateTopic { name: Arc::clone(&topic.name), is_deleting: true, ..StateTopic::default() };
-            let count = step.cx.image.topic_by_id(*id).map_or(0, |it| partition_count(it));
+            let count = update.cx.image.topic_by_id(*id).map_or(0, |it| partition_count(it));
             operations.extend((0..count).map(|index| (PartitionKey { topic: *id, index }, Operation::Delete)));
         }
         operations
     }
 
-    fn record_outcome(&mut self, step: &mut Step<'_>, change: &Change) {
+    fn record_outcome(&mut self, update: &mut GroupUpdate<'_>, change: &Change) {
         for (key, operation) in &change.operations {
             match (operation, self.topics.get_mut(&key.topic)) {
                 (Operation::Delete, _) if change.topic_error(key.topic).is_none() => _ = self.topics.remove(&key.topic),
@@ -283,7 +287,7 @@ impl ShareGroup {
             }
         }
         self.checked_topics_version = None;
-        step.records.push(records::state_topics(step.group, self));
+        update.records.push(records::state_topics(update.group, self));
     }
 }
 

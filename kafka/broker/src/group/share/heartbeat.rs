@@ -11,7 +11,7 @@ use crate::group::effects::Reply;
 use crate::group::ids::{GroupId, MemberId, RequestTicket};
 use crate::group::limits::SHARE_MEMBER_ID_CHARS_MAX;
 use crate::group::modern::{
-    DeferredReply, GroupError, JOIN_EPOCH, LEAVE_EPOCH, ModernGroup, Step, check_epoch, check_id_lengths,
+    DeferredReply, GroupError, GroupUpdate, JOIN_EPOCH, LEAVE_EPOCH, ModernGroup, check_epoch, check_id_lengths,
     check_member_record, check_not_blank, check_size, reported_or_previous,
 };
 use crate::group::state::GroupKind;
@@ -69,12 +69,12 @@ impl GroupCoordinator {
             Err(refused) => return self.cx.reply(to, Reply::ShareHeartbeat(Err(refused))),
         };
 
-        self.share_step(&request.group, |state, step| {
+        self.share_step(&request.group, |state, update| {
             let reply = if request.epoch == LEAVE_EPOCH {
-                state.fence(step, &request.member);
+                state.fence(update, &request.member);
                 HeartbeatReply { member: request.member.clone(), epoch: LEAVE_EPOCH, interval_ms: 0, assignment: None }
             } else {
-                state.heartbeat(step, &request, metadata)
+                state.heartbeat(update, &request, metadata)
             };
             Some(DeferredReply { to, reply: Reply::ShareHeartbeat(Ok(reply)) })
         });
@@ -136,7 +136,7 @@ impl GroupCoordinator {
     pub(super) fn share_step(
         &mut self,
         id: &GroupId,
-        apply: impl FnOnce(&mut ShareGroup, &mut Step<'_>) -> Option<DeferredReply>,
+        apply: impl FnOnce(&mut ShareGroup, &mut GroupUpdate<'_>) -> Option<DeferredReply>,
     ) {
         let mut group = self.take_or_create_group(id);
         if matches!(group.kind, GroupKind::OffsetsOnly) {
@@ -145,9 +145,9 @@ impl GroupCoordinator {
         let Some(state) = group.kind.of_mut() else { unreachable!("the caller has checked the group's type") };
 
         // The members' timers share the group's own copy of its id.
-        let mut step = Step::new(&mut self.cx, &group.id);
-        let deferred = apply(state, &mut step);
-        let records = step.records;
+        let mut update = GroupUpdate::new(&mut self.cx, &group.id);
+        let deferred = apply(state, &mut update);
+        let records = update.records;
         if !records.is_empty() {
             state.update_memory_charge(&self.cx, id);
         }
@@ -157,23 +157,28 @@ impl GroupCoordinator {
 }
 
 impl ShareGroup {
-    fn heartbeat(&mut self, step: &mut Step<'_>, request: &ShareHeartbeat, metadata: MemberMetadata) -> HeartbeatReply {
+    fn heartbeat(
+        &mut self,
+        update: &mut GroupUpdate<'_>,
+        request: &ShareHeartbeat,
+        metadata: MemberMetadata,
+    ) -> HeartbeatReply {
         let id = &request.member;
         let member = self.members.entry(id.clone()).or_default();
         let missed_response = request.epoch != member.current.epoch;
         let subscription_changed = member.metadata.topics != metadata.topics;
         if member.metadata != metadata {
-            step.records.push(records::member_metadata_record(step.group, id, &metadata));
-            member.charge = step.cx.memory.charge(metadata.bytes());
+            update.records.push(records::member_metadata_record(update.group, id, &metadata));
+            member.charge = update.cx.memory.charge(metadata.bytes());
             member.metadata = metadata;
         }
-        restart_session(step.cx, step.group, id);
-        let has_changed = self.advance(step, id, subscription_changed);
+        restart_session(update.cx, update.group, id);
+        let has_changed = self.advance(update, id, subscription_changed);
 
         // Otherwise a new group would wait a whole interval for its first partitions.
-        let mut interval_ms = step.cx.group_config_u64(step.group, "share.heartbeat.interval.ms");
+        let mut interval_ms = update.cx.group_config_u64(update.group, "share.heartbeat.interval.ms");
         if self.epoch > self.assignment_epoch || self.initialize_ms.is_some() {
-            interval_ms = interval_ms.min(step.cx.settings.consumer.reconciliation_interval_ms);
+            interval_ms = interval_ms.min(update.cx.settings.consumer.reconciliation_interval_ms);
         }
 
         let current = &self.members[id].current;

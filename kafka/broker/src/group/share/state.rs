@@ -6,7 +6,7 @@ use crate::group::effects::GroupContext;
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::ASSIGNED_TOPIC_BYTES;
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{INITIAL_EPOCH, ModernGroup, NO_TOPICS_HASH, OffsetRules, PersistenceState, Step};
+use crate::group::modern::{GroupUpdate, INITIAL_EPOCH, ModernGroup, NO_TOPICS_HASH, OffsetRules, PersistenceState};
 use crate::group::records::GroupRecord;
 use crate::group::timers::Timer;
 use protocol::Uuid;
@@ -127,21 +127,21 @@ impl ModernGroup for ShareGroup {
         self.members.values().any(|member| member.metadata.subscribes_to(topic))
     }
 
-    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        step.cx.timers.cancel(Timer::Session(step.group.clone(), id.clone()));
+    fn fence(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId) {
+        update.cx.timers.cancel(Timer::Session(update.group.clone(), id.clone()));
         self.members.remove(id);
         if self.members.is_empty() {
             // An empty map keeps its first node.
             self.members = BTreeMap::new();
         }
         self.persistence.mark_removed(id);
-        step.records.extend(records::TYPES.member_tombstones(step.group, id));
-        self.bump_epoch(step);
+        update.records.extend(records::TYPES.member_tombstones(update.group, id));
+        self.bump_epoch(update);
     }
 
-    fn assign_if_due(&mut self, step: &mut Step<'_>) {
+    fn assign_if_due(&mut self, update: &mut GroupUpdate<'_>) {
         if self.epoch > self.assignment_epoch {
-            self.try_assign(step);
+            self.try_assign(update);
         }
     }
 

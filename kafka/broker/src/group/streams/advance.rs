@@ -8,18 +8,18 @@ use super::tasks::{Role, Task, Tasks};
 use super::{reconcile, records};
 use crate::group::effects::{GroupContext, timeout_ms};
 use crate::group::ids::{GroupId, MemberId};
-use crate::group::modern::{MemberState, Step};
+use crate::group::modern::{GroupUpdate, MemberState};
 use crate::group::timers::Timer;
 use std::sync::Arc;
 
 impl StreamsGroup {
-    pub(super) fn bump_epoch(&mut self, step: &mut Step<'_>) {
+    pub(super) fn bump_epoch(&mut self, update: &mut GroupUpdate<'_>) {
         self.metadata.epoch = self.metadata.epoch.saturating_add(1);
-        step.records.push(records::group_metadata(step.group, &self.metadata));
+        update.records.push(records::group_metadata(update.group, &self.metadata));
     }
 
     /// Computes the targets if they are stale. If that has to wait, sets a timer and returns the reason.
-    pub(super) fn update_targets(&mut self, step: &mut Step<'_>) -> Option<Status> {
+    pub(super) fn update_targets(&mut self, update: &mut GroupUpdate<'_>) -> Option<Status> {
         if self.assignment_epoch == self.metadata.epoch || self.members.is_empty() {
             return None;
         }
@@ -27,20 +27,20 @@ impl StreamsGroup {
         let delayed = |cause| {
             Some(StatusCode::AssignmentDelayed.with(format!("Assignment delayed due to the configured {cause}.")))
         };
-        if step.cx.now.mono_ms < self.delayed_until_ms {
-            step.cx.timers.set(Timer::Assign(step.group.clone()), self.delayed_until_ms);
+        if update.cx.now.mono_ms < self.delayed_until_ms {
+            update.cx.timers.set(Timer::Assign(update.group.clone()), self.delayed_until_ms);
             return delayed("initial rebalance delay");
         }
-        let interval_ms = step.cx.group_config_u64(step.group, "streams.assignment.interval.ms");
-        if !step.is_assignment_due(self.assigned_wall_ms, interval_ms) {
+        let interval_ms = update.cx.group_config_u64(update.group, "streams.assignment.interval.ms");
+        if !update.is_assignment_due(self.assigned_wall_ms, interval_ms) {
             return delayed("assignment interval");
         }
 
-        self.assign(step);
+        self.assign(update);
         None
     }
 
-    fn assign(&mut self, step: &mut Step<'_>) {
+    fn assign(&mut self, update: &mut GroupUpdate<'_>) {
         let tasks = self.tasks();
         let candidates = self.members.values().map(|member| Candidate {
             process: &member.metadata.process,
@@ -52,16 +52,16 @@ impl StreamsGroup {
 
         for ((id, member), target) in self.members.iter_mut().zip(targets) {
             if *member.target != target {
-                step.records.push(records::target_assignment(step.group, id, &target));
+                update.records.push(records::target_assignment(update.group, id, &target));
                 member.target = Arc::new(target);
             }
         }
 
         self.assignment_epoch = self.metadata.epoch;
-        self.assigned_wall_ms = step.cx.now.wall_ms;
-        step.records.push(records::assignment_epoch(step.group, self));
+        self.assigned_wall_ms = update.cx.now.wall_ms;
+        update.records.push(records::assignment_epoch(update.group, self));
         tracing::info!(
-            group = %step.group, epoch = self.assignment_epoch, members = self.members.len(), tasks = tasks.len(), "tasks assigned"
+            group = %update.group, epoch = self.assignment_epoch, members = self.members.len(), tasks = tasks.len(), "tasks assigned"
         );
     }
 
@@ -82,7 +82,7 @@ impl StreamsGroup {
     /// Moves a member towards its target as far as possible. Returns whether its assigned tasks changed.
     pub(super) fn reconcile(
         &mut self,
-        step: &mut Step<'_>,
+        update: &mut GroupUpdate<'_>,
         id: &MemberId,
         owned: Option<&Tasks>,
         promotion: Promotion,
@@ -102,9 +102,9 @@ impl StreamsGroup {
         };
 
         let has_changed = next.assigned != member.current.assigned;
-        step.records.push(records::current_assignment(step.group, id, &next));
+        update.records.push(records::current_assignment(update.group, id, &next));
         self.put_current(id, next);
-        self.watch_revocation(step.cx, step.group, id);
+        self.watch_revocation(update.cx, update.group, id);
         has_changed
     }
 

@@ -6,7 +6,7 @@ use super::status::{Status, summarize};
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::ids::GroupId;
 use crate::group::limits::CREATION_ERROR_BYTES_MAX;
-use crate::group::modern::Step;
+use crate::group::modern::GroupUpdate;
 use protocol::btree::CollectBTree;
 use protocol::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 
@@ -23,7 +23,7 @@ impl StreamsGroup {
     /// The status of a group whose topics do not match its topology, and the topics to create now.
     pub(super) fn review_topics(
         &mut self,
-        step: &Step<'_>,
+        update: &GroupUpdate<'_>,
         may_create: &dyn Fn(&str) -> bool,
     ) -> Option<(Status, Vec<CreatableTopic<'static>>)> {
         let (topology, layout) = self.topology.as_ref().zip(self.layout.as_ref())?;
@@ -39,11 +39,12 @@ impl StreamsGroup {
         }
 
         // As in Kafka, attempts are two heartbeat intervals apart however many members there are.
-        let now_ms = step.cx.now.mono_ms;
+        let now_ms = update.cx.now.mono_ms;
         if now_ms < self.creation.retry_at_ms {
             return Some((status, Vec::new()));
         }
-        self.creation.retry_at_ms = now_ms + 2 * step.cx.group_config_u64(step.group, "streams.heartbeat.interval.ms");
+        self.creation.retry_at_ms =
+            now_ms + 2 * update.cx.group_config_u64(update.group, "streams.heartbeat.interval.ms");
 
         let config = |(name, value): (&String, &String)| CreatableTopicConfig {
             name: name.clone().into(),

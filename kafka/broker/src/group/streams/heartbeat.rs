@@ -16,7 +16,7 @@ use crate::config::value::words_of;
 use crate::group::coordinator::GroupCoordinator;
 use crate::group::effects::Reply;
 use crate::group::ids::{MemberId, RequestTicket};
-use crate::group::modern::{DeferredReply, GroupError, JOIN_EPOCH, STATIC_LEAVE_EPOCH, Step};
+use crate::group::modern::{DeferredReply, GroupError, GroupUpdate, JOIN_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::state::Group;
 use protocol::ErrorCode;
 use protocol::messages::create_topics::CreatableTopic;
@@ -102,58 +102,59 @@ impl GroupCoordinator {
         }
 
         // The members' timers share the group's own copy of its id.
-        let mut step = Step { cx: &mut self.cx, group: &group.id, records };
+        let mut update = GroupUpdate { cx: &mut self.cx, group: &group.id, records };
         let (reply, creatable) = match admitted {
-            Some(admitted) => state.heartbeat(&mut step, request, admitted, may_create),
-            None => (state.leave(&mut step, &request.member, epoch), Vec::new()),
+            Some(admitted) => state.heartbeat(&mut update, request, admitted, may_create),
+            None => (state.leave(&mut update, &request.member, epoch), Vec::new()),
         };
-        let records = step.records;
+        let records = update.records;
         group.store(&mut self.cx, records, Some(DeferredReply { to, reply: Reply::StreamsHeartbeat(Ok(reply)) }));
         Ok(creatable)
     }
 }
 
 impl StreamsGroup {
-    fn leave(&mut self, step: &mut Step<'_>, id: &MemberId, epoch: i32) -> StreamsReply {
+    fn leave(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId, epoch: i32) -> StreamsReply {
         if epoch == STATIC_LEAVE_EPOCH {
-            self.leave_static(step, id);
+            self.leave_static(update, id);
         } else {
-            self.remove_member(step, id);
+            self.remove_member(update, id);
         }
         StreamsReply { member: id.to_string(), epoch, ..StreamsReply::default() }
     }
 
     fn heartbeat(
         &mut self,
-        step: &mut Step<'_>,
+        update: &mut GroupUpdate<'_>,
         request: &StreamsHeartbeat<'_>,
         admitted: Admitted,
         may_create: &dyn Fn(&str) -> bool,
     ) -> (StreamsReply, Creatable) {
-        let (id, now_ms) = (&request.member, step.cx.now.mono_ms);
+        let (id, now_ms) = (&request.member, update.cx.now.mono_ms);
 
         // The first member starts the initial delay, so that the threads of a starting application share one
         // assignment.
         if self.members.is_empty() && self.delayed_until_ms <= now_ms {
-            self.delayed_until_ms = now_ms + step.cx.group_config_u64(step.group, "streams.initial.rebalance.delay.ms");
+            self.delayed_until_ms =
+                now_ms + update.cx.group_config_u64(update.group, "streams.initial.rebalance.delay.ms");
         }
 
-        let member_changed = self.update_member(step, id, &admitted);
-        let inputs_changed = self.update_inputs(step, admitted);
+        let member_changed = self.update_member(update, id, &admitted);
+        let inputs_changed = self.update_inputs(update, admitted);
         if member_changed || inputs_changed {
-            self.bump_epoch(step);
-            self.update_memory_charge(&step.cx.memory);
+            self.bump_epoch(update);
+            self.update_memory_charge(&update.cx.memory);
         }
-        let delayed = self.update_targets(step);
-        let tasks_changed = self.reconcile(step, id, request.owned.as_ref(), Promotion::of(request.sender.version));
-        restart_session(step.cx, step.group, id);
+        let delayed = self.update_targets(update);
+        let tasks_changed = self.reconcile(update, id, request.owned.as_ref(), Promotion::of(request.sender.version));
+        restart_session(update.cx, update.group, id);
 
-        let (obstacle, creatable) = self.review_topics(step, may_create).unzip();
+        let (obstacle, creatable) = self.review_topics(update, may_create).unzip();
         let statuses = [self.stale_topology(id), delayed, obstacle, self.shutdown(), self.missing_tags(request)];
-        let directory = self.directory(&step.cx.image);
+        let directory = self.directory(&update.cx.image);
 
         let Some(member) = self.members.get_mut(id) else { unreachable!("the member was admitted") };
-        member.charge_to(id, &step.cx.memory);
+        member.charge_to(id, &update.cx.memory);
 
         let has_epoch = request.body.member_epoch == member.current.epoch;
         if tasks_changed {
@@ -173,9 +174,9 @@ impl StreamsGroup {
             member: id.to_string(),
             epoch: member.current.epoch,
             config: Some(ClientConfig {
-                heartbeat_interval_ms: step.cx.group_config_u64(step.group, "streams.heartbeat.interval.ms"),
-                task_offset_interval_ms: step.cx.group_config_u64(step.group, "streams.task.offset.interval.ms"),
-                acceptable_recovery_lag: step.cx.group_config_u64(step.group, "streams.acceptable.recovery.lag"),
+                heartbeat_interval_ms: update.cx.group_config_u64(update.group, "streams.heartbeat.interval.ms"),
+                task_offset_interval_ms: update.cx.group_config_u64(update.group, "streams.task.offset.interval.ms"),
+                acceptable_recovery_lag: update.cx.group_config_u64(update.group, "streams.acceptable.recovery.lag"),
             }),
             statuses: statuses.into_iter().flatten().collect(),
             tasks: lacks_tasks.then(|| assigned.clone()),
@@ -186,15 +187,15 @@ impl StreamsGroup {
     }
 
     /// Adds or updates the member. Returns whether the group needs a new assignment.
-    fn update_member(&mut self, step: &mut Step<'_>, id: &MemberId, admitted: &Admitted) -> bool {
+    fn update_member(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId, admitted: &Admitted) -> bool {
         if let Some(old) = &admitted.replaces {
-            self.replace(step, old, id);
+            self.replace(update, old, id);
         }
 
         let reported = &admitted.member;
         let before = self.members.get(id).map(|member| member.metadata.clone());
         if before.as_ref() != Some(&reported.metadata) {
-            step.records.push(records::member_metadata_record(step.group, id, &reported.metadata));
+            update.records.push(records::member_metadata_record(update.group, id, &reported.metadata));
             self.put_metadata(id, reported.metadata.clone());
         }
         if let Some(member) = self.members.get_mut(id) {
@@ -204,9 +205,13 @@ impl StreamsGroup {
     }
 
     /// Adopts the topology, its layout and the group configs. Returns whether the group needs a new assignment.
-    fn update_inputs(&mut self, step: &mut Step<'_>, Admitted { topology, layout, config, .. }: Admitted) -> bool {
+    fn update_inputs(
+        &mut self,
+        update: &mut GroupUpdate<'_>,
+        Admitted { topology, layout, config, .. }: Admitted,
+    ) -> bool {
         if self.topology.is_none() {
-            step.records.push(records::topology(step.group, &topology));
+            update.records.push(records::topology(update.group, &topology));
         }
         if layout.metadata_hash != self.metadata.metadata_hash {
             self.creation = Creation::default();
@@ -218,7 +223,7 @@ impl StreamsGroup {
             GroupMetadata { metadata_hash: layout.metadata_hash, validated_topology_epoch, config, ..self.metadata };
         self.topology = Some(topology);
         self.layout = Some(layout);
-        self.checked_topics_version = Some(step.cx.topics_version);
+        self.checked_topics_version = Some(update.cx.topics_version);
         std::mem::replace(&mut self.metadata, metadata) != self.metadata
     }
 

@@ -10,7 +10,7 @@ use super::{TYPE, records};
 use crate::group::ids::{GroupId, InstanceId, MemberId};
 use crate::group::limits::{STREAMS_TASK_BYTES, TASK_PARTITION_BYTES};
 use crate::group::memory::{Charge, MemberMemory};
-use crate::group::modern::{INITIAL_EPOCH, ModernGroup, OffsetRules, PersistenceState, Step};
+use crate::group::modern::{GroupUpdate, INITIAL_EPOCH, ModernGroup, OffsetRules, PersistenceState};
 use crate::group::records::GroupRecord;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -197,12 +197,12 @@ impl ModernGroup for StreamsGroup {
         !self.members.is_empty() && self.topology.as_ref().is_some_and(|it| it.readers.contains_key(topic))
     }
 
-    fn fence(&mut self, step: &mut Step<'_>, id: &MemberId) {
-        self.remove_member(step, id);
+    fn fence(&mut self, update: &mut GroupUpdate<'_>, id: &MemberId) {
+        self.remove_member(update, id);
     }
 
-    fn assign_if_due(&mut self, step: &mut Step<'_>) {
-        self.update_targets(step);
+    fn assign_if_due(&mut self, update: &mut GroupUpdate<'_>) {
+        self.update_targets(update);
     }
 
     fn persistence(&mut self) -> &mut PersistenceState {

@@ -13,7 +13,7 @@ pub(crate) const NO_TOPICS_HASH: i64 = 0xcbf2_9ce4_8422_2325_u64.cast_signed();
 /// One update of a group, by a heartbeat or a timer: its context, and the records that it produces. They are appended
 /// together, like those of Kafka's `CoordinatorResult`.
 #[derive(Debug)]
-pub(crate) struct Step<'a> {
+pub(crate) struct GroupUpdate<'a> {
     /// The timers, settings, topics and current time.
     pub(crate) cx: &'a mut GroupContext,
     /// The group id.
@@ -22,10 +22,10 @@ pub(crate) struct Step<'a> {
     pub(crate) records: Vec<GroupRecord>,
 }
 
-impl<'a> Step<'a> {
+impl<'a> GroupUpdate<'a> {
     /// Starts a step without records.
     pub(crate) fn new(cx: &'a mut GroupContext, group: &'a GroupId) -> Self {
-        Step { cx, group, records: Vec::new() }
+        GroupUpdate { cx, group, records: Vec::new() }
     }
 
     /// Whether `interval_ms` have passed since the last target assignment (KIP-1263). If not, sets `Timer::Assign` for

@@ -157,4 +157,4 @@ def test_each_client_reads_what_each_writes(node, topic_name, in_header):
         assert own.get("schemaType") == "PROTOBUF" or {it["id"] for it in same_format} == {own["id"]}, same_format
         for it in same_format:
             request = {key: it[key] for key in ("schema", "schemaType", "references") if key in it}
-            assert node.api.post(f"/subjects/{topic}-value", request)["id"] == own["id"], (topic, it)
+            assert node.api.ok("POST", f"/subjects/{topic}-value", request)["id"] == own["id"], (topic, it)

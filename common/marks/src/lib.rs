@@ -56,6 +56,9 @@ macro_rules! reached {
     }};
 }
 
+/// Whether this is the simulator's build with injected bugs (`--cfg planted`).
+pub const HAS_INJECTED_BUGS: bool = cfg!(planted);
+
 /// True while the bug of this name is planted; never without `--cfg planted`.
 #[macro_export]
 macro_rules! injected_bug {

@@ -23,7 +23,7 @@ pub const MARKS: &[&str] = &[
     "broker: a duplicate batch was acknowledged",
     "broker: a commit of an old generation was refused",
     "broker: a generation of several members formed",
-    "broker: a delayed heartbeat was completed early",
+    "broker: a held heartbeat was completed early",
     "broker: a member of an old epoch was fenced",
     "broker: a member waited for another to revoke partitions",
     "broker: a commit of an old member epoch was refused",

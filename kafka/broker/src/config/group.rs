@@ -30,6 +30,16 @@ pub struct GroupKey {
 }
 
 impl GroupKey {
+    /// The broker key that sets the minimum of this config.
+    pub(crate) fn min(&self) -> Bound {
+        self.least
+    }
+
+    /// The broker key that sets the maximum of this config.
+    pub(crate) fn max(&self) -> Bound {
+        self.most
+    }
+
     /// The effective value for a group, and its source.
     pub fn value<'a>(&self, layers: Layers<'a>, overrides: Option<&'a Values>) -> SourcedValue<'a> {
         if let Some(value) = overrides.and_then(|values| values.get(self.name)) {

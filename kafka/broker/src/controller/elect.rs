@@ -30,6 +30,11 @@ pub enum Election {
     Without(i32),
 }
 
+impl Election {
+    /// Kafka's name for the released variant: a leader is elected only if the partition has no valid one.
+    pub(crate) const ONLINE: Election = Election::AsNeeded;
+}
+
 /// The state that follows `old`, given the replicas and ISR proposed in `new`, and the brokers' state in `image`.
 pub fn elect(
     image: &MetadataImage,

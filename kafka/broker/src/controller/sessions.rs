@@ -20,8 +20,8 @@ pub struct Session {
     conn: Option<ConnId>,
     /// The last offset of the metadata log that the broker has applied.
     pub offset: i64,
-    /// During a controlled shutdown: the metadata offset by which the broker's partitions have new leaders. Kafka calls
-    /// it the controlled shutdown offset.
+    /// The controlled shutdown offset: the metadata offset by which the broker's partitions have new leaders. The name
+    /// is part of the released API.
     pub handed_over_at: Option<i64>,
     /// The state of the broker's disks and links, from its last heartbeat.
     pub(crate) health: HealthReport,
@@ -184,7 +184,9 @@ impl Sessions {
         // If some members of an ISR have expired and all the others have stopped sending heartbeats too, postpone the
         // fencing until all have expired. The simulator's injected bug skips this loop, as an earlier release did. The
         // member that was fenced last could then be elected even after losing its disk.
-        while !expired.is_empty() && !marks::injected_bug!("controller: elect a last leader that came back empty") {
+        while !expired.is_empty()
+            && !marks::injected_bug!("controller: elect the last known leader although it has lost its log")
+        {
             let mut isrs = image.partitions().map(|partition| &partition.isr);
             let is_split = |isr: &[i32]| (1..isr.len()).contains(&isr.iter().filter(|id| expired.contains(id)).count());
             let Some(waiting) = isrs.find(|isr| is_split(isr) && isr.iter().all(is_silent)) else { break };

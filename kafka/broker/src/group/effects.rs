@@ -140,7 +140,7 @@ pub(crate) struct PendingAppend {
     pub(crate) then: Continuation,
 }
 
-/// The outputs, timers and appends in flight, and the context that every step of a group needs.
+/// The outputs, timers and appends in flight, and the context that every update of a group needs.
 #[derive(Debug)]
 pub(crate) struct GroupContext {
     /// The coordinator's static settings.
@@ -278,7 +278,7 @@ impl GroupContext {
 
         let own = self.image.group_configs(group.as_str()).and_then(|own| own.get(name)?.trim().parse::<u64>().ok());
         match own.or_else(|| layers.dynamic(key.synonym?)?.parse::<u64>().ok()) {
-            Some(value) => value.max(bound(key.least).unwrap_or(0)).min(bound(key.most).unwrap_or(u64::MAX)),
+            Some(value) => value.max(bound(key.min()).unwrap_or(0)).min(bound(key.max()).unwrap_or(u64::MAX)),
             None => key.value(layers, None).0.trim().parse().unwrap_or(0),
         }
     }

@@ -236,7 +236,7 @@ impl GroupCoordinator {
     /// Checks the held heartbeats of all changed groups again, and responds to those that now have something to report.
     pub(super) fn recheck_holds(&mut self) {
         while let Some(id) = self.holds.changed_groups.pop_first() {
-            if marks::injected_bug!("broker: never wake a delayed heartbeat") {
+            if marks::injected_bug!("broker: never complete a held heartbeat") {
                 continue;
             }
             let mut records = Vec::new();
@@ -260,7 +260,7 @@ impl GroupCoordinator {
                 if let Some(reply) = outcome
                     && let Some((to, _)) = self.holds.take(&id, member)
                 {
-                    marks::reached!("broker: a delayed heartbeat was completed early");
+                    marks::reached!("broker: a held heartbeat was completed early");
                     self.cx.timers.cancel(Timer::Hold(id.clone(), member.clone()));
                     replies.push(DeferredReply { to, reply });
                 }

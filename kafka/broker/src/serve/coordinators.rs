@@ -47,8 +47,11 @@ impl<S: Storage> Broker<S> {
         let Some(kind) = CoordinatorType::KINDS.iter().copied().find(|kind| kind.topic() == topic) else { return };
         if self.partitions.leads(&key) {
             self.coordinators.of(kind).begin_load(key.index);
-            let from =
-                if marks::injected_bug!("leader: coordinate without reading the commits") { i64::MAX } else { 0 };
+            let from = if marks::injected_bug!("leader: become coordinator without loading the state partition") {
+                i64::MAX
+            } else {
+                0
+            };
             self.partitions.start_replay(key, ReplayOf::Coordinator(kind, key.index), from);
         } else {
             self.coordinators.of(kind).unload(self.now, key.index);

@@ -15,7 +15,7 @@ impl<S: Storage> Broker<S> {
     pub(super) fn receive_frame(&mut self, conn: ConnId, seq: u64, frame: S::Chunk) {
         let Some(connection) = self.connections.by_id.get_mut(&conn) else { return };
 
-        // Responses are sent in order, so a delayed heartbeat would hold up this request.
+        // Responses are sent in order, so a held heartbeat would delay this request.
         if connection.pending_heartbeat.is_some() {
             self.end_heartbeat_hold(conn, HoldEndReason::NextRequest);
             return self.receive_frame(conn, seq, frame);

@@ -85,7 +85,7 @@ pub enum Input<C: Chunk> {
     },
     /// An event of the metadata log, a disk probe or a connection to another node.
     Cluster(ClusterInput<C>),
-    /// The process is shutting down: delayed heartbeats get their responses, and muted connections are unmuted.
+    /// The process is shutting down: held heartbeats get their responses, and muted connections are unmuted.
     Stopping,
     /// The time of [`Broker::next_deadline`](crate::Broker::next_deadline) may have come.
     Tick,

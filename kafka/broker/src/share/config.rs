@@ -62,5 +62,5 @@ fn bounded(image: &MetadataImage, group: &str, name: &str) -> Option<i64> {
     }
 
     let bound = |bound: group::Bound| bound.and_then(|(name, _)| image.layers().broker_parsed::<i64>(name));
-    Some(value.max(bound(key.least).unwrap_or(i64::MIN)).min(bound(key.most).unwrap_or(i64::MAX)))
+    Some(value.max(bound(key.min()).unwrap_or(i64::MIN)).min(bound(key.max()).unwrap_or(i64::MAX)))
 }

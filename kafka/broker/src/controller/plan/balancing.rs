@@ -91,7 +91,7 @@ impl Plan {
         let image = self.image.clone();
         let due = image.partitions().filter(|it| self.substitute_leader(it, it.leader).is_some()).take(REBALANCED_MAX);
         for old in Vec::from_iter(due) {
-            self.change_partition(old, old.clone(), Election::AsNeeded);
+            self.change_partition(old, old.clone(), Election::ONLINE);
         }
     }
 

@@ -227,7 +227,7 @@ impl Plan {
             );
         }
         if !alive.is_empty() {
-            self.elect_all(Election::AsNeeded, |partition| partition.replicas.iter().any(|id| alive.contains(id)));
+            self.elect_all(Election::ONLINE, |partition| partition.replicas.iter().any(|id| alive.contains(id)));
         }
     }
 
@@ -256,6 +256,6 @@ impl Plan {
             BrokerRegistrationChangeRecord { broker_id, broker_epoch: self.image.broker_epoch(broker_id), ..change }
                 .into(),
         );
-        self.elect_all(Election::AsNeeded, |partition| partition.replicas.contains(&broker_id));
+        self.elect_all(Election::ONLINE, |partition| partition.replicas.contains(&broker_id));
     }
 }

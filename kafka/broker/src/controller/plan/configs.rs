@@ -113,7 +113,7 @@ impl Plan {
         // replicas.
         let affects_elections = |key: &str| key == MIN_ISR || key == "unclean.leader.election.enable";
         if config_changes(&before, &after).any(|(key, _)| affects_elections(key)) {
-            self.elect_all(Election::AsNeeded, |partition| {
+            self.elect_all(Election::ONLINE, |partition| {
                 partition.isr.len() < partition.replicas.len() || partition.leader < 0
             });
         }

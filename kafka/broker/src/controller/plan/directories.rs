@@ -108,7 +108,7 @@ impl Plan {
         let registered = RegisteredDirectories { rolled_back, ..RegisteredDirectories::new(new, history) };
         let is_rolled_back = !registered.rolled_back.0.is_empty();
         if has_all_records && !is_rolled_back && !self.is_awaited(new, history) {
-            return self.elect_all(Election::AsNeeded, |partition| partition.replicas.contains(&id));
+            return self.elect_all(Election::ONLINE, |partition| partition.replicas.contains(&id));
         } else if is_rolled_back {
             // The copy has a history of its own from here on.
             Generations::default().store(self, id);
@@ -121,7 +121,7 @@ impl Plan {
         let mut waiting = Vec::new();
         for partition in before.partitions().filter(|it| it.replicas.contains(&id)) {
             if has_all_records && !registered.lacks(&directory_of(partition, id)) {
-                self.change_partition(partition, partition.clone(), Election::AsNeeded);
+                self.change_partition(partition, partition.clone(), Election::ONLINE);
                 continue;
             }
 
@@ -140,7 +140,7 @@ impl Plan {
             }
             // A log that has returned may still lack its end, which only a comparison would notice.
             let is_unchecked = has_returned && partition.replicas.len() > 1 && !before.compares_logs(partition);
-            let election = if is_unchecked { Election::Without(id) } else { Election::AsNeeded };
+            let election = if is_unchecked { Election::Without(id) } else { Election::ONLINE };
             self.move_to_directory(partition, id, directory, election);
         }
 
@@ -170,7 +170,7 @@ impl Plan {
         let before = self.image.clone();
         let is_needed = |it: &&PartitionImage| it.leader < 0 && was_in_sync(it, id);
         for partition in before.partitions().filter(is_needed).filter(|it| directory_of(it, id) == LOST_DIRECTORY) {
-            self.move_to_directory(partition, id, failed, Election::AsNeeded);
+            self.move_to_directory(partition, id, failed, Election::ONLINE);
         }
     }
 

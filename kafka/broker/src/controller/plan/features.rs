@@ -33,7 +33,7 @@ impl Plan {
     pub fn activate(&mut self) {
         self.bootstrap();
         self.detect_upgrade();
-        self.elect_all(Election::AsNeeded, |_| true);
+        self.elect_all(Election::ONLINE, |_| true);
     }
 
     /// Writes the initial feature levels and SCRAM credentials to an empty log.
@@ -92,7 +92,7 @@ impl Plan {
         }
 
         self.push_level(name, level);
-        self.elect_all(Election::AsNeeded, |partition| partition.eligible_leader_replicas.is_some());
+        self.elect_all(Election::ONLINE, |partition| partition.eligible_leader_replicas.is_some());
         Ok(())
     }
 

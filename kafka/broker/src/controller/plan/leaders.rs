@@ -54,7 +54,7 @@ impl Plan {
                 {
                     marks::reached!("controller: moved a leadership from an isolated broker");
                     let isr = old.isr.iter().copied().filter(|id| !sessions.has_unreachable_peers(*id)).collect();
-                    self.change_partition(old, PartitionImage { isr, ..old.clone() }, Election::AsNeeded);
+                    self.change_partition(old, PartitionImage { isr, ..old.clone() }, Election::ONLINE);
                 }
             }
         }
@@ -82,7 +82,7 @@ impl Plan {
     pub fn elect_all(&mut self, election: Election, mut concerned: impl FnMut(&PartitionImage) -> bool) {
         let before = self.image.clone();
         for partition in before.partitions().filter(|partition| concerned(partition)) {
-            let is_stable = election == Election::AsNeeded
+            let is_stable = election == Election::ONLINE
                 && !self.maintenance.contains(&partition.leader)
                 && elect::is_stable(&before, partition);
 
@@ -165,7 +165,7 @@ impl Plan {
 
         // The new ISR may complete a reassignment that removes the leader.
         let wanted = PartitionImage { isr, leader_recovery_state: state, ..old.clone() };
-        if self.change_partition(&old, wanted, Election::AsNeeded) != leader {
+        if self.change_partition(&old, wanted, Election::ONLINE) != leader {
             return Err(ErrorCode::NewLeaderElected);
         }
         self.partition(topic, request.partition_index)
@@ -181,7 +181,7 @@ impl Plan {
         }
         let mut wanted = old.clone();
         elect::assign_directory(&mut wanted, broker, directory);
-        self.change_partition(&old, wanted, Election::AsNeeded);
+        self.change_partition(&old, wanted, Election::ONLINE);
         Ok(())
     }
 }

@@ -37,7 +37,7 @@ impl Plan {
             replicas,
             ..old.clone()
         };
-        self.change_partition(old, wanted, Election::AsNeeded);
+        self.change_partition(old, wanted, Election::ONLINE);
         Ok(())
     }
 
@@ -64,7 +64,7 @@ impl Plan {
             let message = "Only the new replicas have all records: cancel when one of the old ones is in sync again";
             return Err(Rejection::new(ErrorCode::InvalidReplicaAssignment, message));
         }
-        self.change_partition(old, wanted, Election::AsNeeded);
+        self.change_partition(old, wanted, Election::ONLINE);
         Ok(())
     }
 }

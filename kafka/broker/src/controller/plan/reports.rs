@@ -29,7 +29,7 @@ impl Plan {
             }
             // Under min ISR nothing is written anyway. So when all disks are full, enough replicas stay to serve reads.
             Kind::LeaveIsr if others.len() >= min_isr => {
-                self.change_partition(&old, PartitionImage { isr: others, ..old.clone() }, Election::AsNeeded);
+                self.change_partition(&old, PartitionImage { isr: others, ..old.clone() }, Election::ONLINE);
             }
             Kind::HandOver if old.leader == broker => {
                 if let Some(leader) = self.reachable_in_sync(&old).or(others.first().copied()) {
@@ -38,7 +38,7 @@ impl Plan {
                     && self.image.running_eligible(&old).any(|id| !self.unreachable.contains(&id))
                 {
                     // Comparing the logs finds a successor with every committed record, or elects this leader again.
-                    self.change_partition(&old, PartitionImage { isr: Vec::new(), ..old.clone() }, Election::AsNeeded);
+                    self.change_partition(&old, PartitionImage { isr: Vec::new(), ..old.clone() }, Election::ONLINE);
                     logs.0.insert(
                         key,
                         Round { leader_epoch: leader_epoch + 1, resigned: Some(broker), ..Round::default() },
@@ -48,7 +48,7 @@ impl Plan {
             Kind::Intact if old.isr.contains(&broker) && !old.removing_replicas.contains(&broker) => {
                 let (Some(topic), mut wanted) = (self.image.topic_by_id(key.topic), old.clone()) else { return };
                 elect::finish_reassignment(topic, &mut wanted);
-                self.change_partition(&old, wanted, Election::AsNeeded);
+                self.change_partition(&old, wanted, Election::ONLINE);
             }
             Kind::Log(_) | Kind::LeaveIsr | Kind::HandOver | Kind::Intact => {}
         }
@@ -191,7 +191,7 @@ impl Plan {
 
     fn apply_choice(&mut self, old: &PartitionImage, choice: &Choice) {
         let Some(topic) = self.image.topic_by_id(old.topic_id) else { return };
-        let new = elect::decide(&self.image, topic, old, old.clone(), Election::AsNeeded, Some(choice));
+        let new = elect::decide(&self.image, topic, old, old.clone(), Election::ONLINE, Some(choice));
         self.push_partition(old, &new);
     }
 }

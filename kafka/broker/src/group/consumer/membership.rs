@@ -69,11 +69,11 @@ impl ConsumerGroup {
 
         // Save the epoch in which the member got each partition. Removing the old member id drops those epochs, but
         // OffsetCommit validation still needs them (KIP-1251).
-        let since: Vec<_> = self
+        let epochs: Vec<_> = self
             .owners
             .iter()
             .filter(|(_, owner)| owner.member == *old)
-            .map(|(partition, o)| (*partition, o.since))
+            .map(|(partition, o)| (*partition, o.assignment_epoch))
             .collect();
         let Some(mut member) = self.remove_member(old) else { return };
         cancel_timers(update.cx, update.group, old);
@@ -88,8 +88,11 @@ impl ConsumerGroup {
         // Insert it without metadata first, so that `put_metadata` adds the subscription to the indexes exactly once.
         self.members.insert(new.clone(), ConsumerMember { metadata: MemberMetadata::default(), ..member });
         self.put_metadata(new, metadata.clone());
-        self.owners
-            .extend(since.into_iter().map(|(partition, since)| (partition, Owner { member: new.clone(), since })));
+        self.owners.extend(
+            epochs
+                .into_iter()
+                .map(|(partition, assignment_epoch)| (partition, Owner { member: new.clone(), assignment_epoch })),
+        );
         update.records.push(records::member_metadata_record(update.group, new, &metadata));
         if let Some(target) = target {
             update.records.push(records::target_assignment(update.group, new, &target));

@@ -16,7 +16,7 @@ impl OffsetRules for ConsumerGroup {
         }
         check_commit_epoch(request, member.epoch, |topic, partition| {
             let owner = self.owners.get(&(image.topic(topic)?.id, partition))?;
-            (owner.member == request.member).then_some(owner.since)
+            (owner.member == request.member).then_some(owner.assignment_epoch)
         })
     }
 

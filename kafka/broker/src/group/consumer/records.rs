@@ -101,7 +101,9 @@ fn with_epochs(partitions: &PartitionSet, owners: &HashMap<(Uuid, i32), Owner>) 
     let of = |(topic, set): (&Uuid, &std::collections::BTreeSet<i32>)| TopicPartitions {
         topic_id: *topic,
         partitions: set.iter().copied().collect(),
-        assignment_epochs: Some(set.iter().map(|p| owners.get(&(*topic, *p)).map_or(0, |owner| owner.since)).collect()),
+        assignment_epochs: Some(
+            set.iter().map(|p| owners.get(&(*topic, *p)).map_or(0, |owner| owner.assignment_epoch)).collect(),
+        ),
     };
     partitions.iter().map(of).collect()
 }
@@ -190,8 +192,8 @@ pub(super) fn decode_partitions_with_epochs(topics: &[TopicPartitions], member_e
     for topic in topics {
         let epochs = topic.assignment_epochs.as_deref().unwrap_or_default();
         for (at, partition) in topic.partitions.iter().enumerate() {
-            let since = epochs.get(at).copied().unwrap_or(member_epoch);
-            all.push(((topic.topic_id, *partition), since));
+            let assignment_epoch = epochs.get(at).copied().unwrap_or(member_epoch);
+            all.push(((topic.topic_id, *partition), assignment_epoch));
         }
     }
     all

@@ -80,8 +80,8 @@ impl ConsumerGroup {
         let assigned = records::decode_partitions_with_epochs(&value.assigned_partitions, value.member_epoch);
         let revoking = records::decode_partitions_with_epochs(&value.partitions_pending_revocation, value.member_epoch);
         self.set_assignment(id, PartitionSet::new(), PartitionSet::new());
-        for &(partition, since) in assigned.iter().chain(&revoking) {
-            self.replay_owner(id, partition, since);
+        for &(partition, assignment_epoch) in assigned.iter().chain(&revoking) {
+            self.replay_owner(id, partition, assignment_epoch);
         }
 
         let member = self.members.entry(id.clone()).or_default();
@@ -94,8 +94,8 @@ impl ConsumerGroup {
 
     /// If the log gives a partition to two members, the later record wins. This happens if the append of the record in
     /// which the first member released the partition failed.
-    fn replay_owner(&mut self, id: &MemberId, partition: (Uuid, i32), since: i32) {
-        let before = self.owners.insert(partition, Owner { member: id.clone(), since });
+    fn replay_owner(&mut self, id: &MemberId, partition: (Uuid, i32), assignment_epoch: i32) {
+        let before = self.owners.insert(partition, Owner { member: id.clone(), assignment_epoch });
         let Some(other) = before.filter(|owner| owner.member != *id) else { return };
         if let Some(member) = self.members.get_mut(&other.member) {
             for set in [&mut member.assigned, &mut member.revoking] {

@@ -23,7 +23,7 @@ pub(crate) struct Owner {
     /// The member.
     pub(crate) member: MemberId,
     /// The member epoch in which it got the partition. A commit with an earlier epoch is stale (KIP-1251).
-    pub(crate) since: i32,
+    pub(crate) assignment_epoch: i32,
 }
 
 /// The membership state of a consumer group.
@@ -127,18 +127,16 @@ impl ConsumerGroup {
         let before: Vec<(Uuid, i32)> = member.assigned_or_revoking().collect();
         member.assigned = assigned;
         member.revoking = revoking;
-        let mut since = HashMap::new();
+        let mut known_epochs = HashMap::new();
         for partition in before {
-            since.extend(self.owners.remove(&partition).map(|owner| (partition, owner.since)));
+            known_epochs.extend(self.owners.remove(&partition).map(|owner| (partition, owner.assignment_epoch)));
         }
         for partition in member.assigned_or_revoking() {
-            let since = since.get(&partition).copied().unwrap_or(member.epoch);
-            let other = self.owners.insert(partition, Owner { member: id.clone(), since });
-            // `planted` is the cfg flag of the simulator's build, in which bugs are "planted" (injected). Such a bug
-            // can break this invariant on purpose.
-            let has_injected_bugs = cfg!(planted);
+            let assignment_epoch = known_epochs.get(&partition).copied().unwrap_or(member.epoch);
+            let other = self.owners.insert(partition, Owner { member: id.clone(), assignment_epoch });
+            // The simulator's injected bugs can break this invariant on purpose.
             assert!(
-                other.is_none() || has_injected_bugs,
+                other.is_none() || marks::HAS_INJECTED_BUGS,
                 "partition {} of {} must have only one owner",
                 partition.1,
                 partition.0

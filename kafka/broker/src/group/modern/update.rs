@@ -18,12 +18,12 @@ pub(crate) struct GroupUpdate<'a> {
     pub(crate) cx: &'a mut GroupContext,
     /// The group id.
     pub(crate) group: &'a GroupId,
-    /// The records to append when the step ends.
+    /// The records to append when the update ends.
     pub(crate) records: Vec<GroupRecord>,
 }
 
 impl<'a> GroupUpdate<'a> {
-    /// Starts a step without records.
+    /// Starts an update without records.
     pub(crate) fn new(cx: &'a mut GroupContext, group: &'a GroupId) -> Self {
         GroupUpdate { cx, group, records: Vec::new() }
     }

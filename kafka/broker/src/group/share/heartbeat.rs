@@ -132,7 +132,7 @@ impl GroupCoordinator {
         self.groups.get(id).map(|group| group.kind.of().ok_or_else(|| GroupError::other_type(id, TYPE))).transpose()
     }
 
-    /// Runs one step of a share group, which is created if necessary, and appends its records.
+    /// Runs one update of a share group, which is created if necessary, and appends its records.
     pub(super) fn share_step(
         &mut self,
         id: &GroupId,

@@ -176,7 +176,7 @@ fn planted_bugs_are_caught() {
         ("broker: forget assignments at startup", &model),
         ("broker: accept a stale member epoch", &epochs),
         ("broker: accept a commit of a former owner", &commits),
-        ("broker: never wake a delayed heartbeat", &waits),
+        ("broker: never complete a held heartbeat", &waits),
     ];
     for (bug, check) in checks {
         marks::plant(Some(bug));

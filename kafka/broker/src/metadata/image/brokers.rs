@@ -134,7 +134,7 @@ impl MetadataImage {
     pub(crate) fn compares_logs(&self, partition: &PartitionImage) -> bool {
         self.has_elr()
             && self.has_reports(partition)
-            && !marks::injected_bug!("controller: elect a last leader that came back empty")
+            && !marks::injected_bug!("controller: elect the last known leader although it has lost its log")
     }
 
     /// The eligible leader replicas that could lead now.

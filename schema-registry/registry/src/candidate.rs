@@ -10,12 +10,13 @@
 use crate::error::{Error, Result};
 use crate::json::Json;
 use crate::limits::BATCH_BYTES_MAX;
-use crate::parser::Parsed;
-use crate::record::{Content, Kind, Version};
+use crate::parser::{self, Parsed};
+use crate::record::{Content, Kind, Reference, Version};
 use crate::view::View;
 use crate::{attributes, guid, subject};
 use schemas::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX};
 use schemas::{Format, Policy, Storable, Strictness};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A schema that has been parsed for one subject.
@@ -149,7 +150,18 @@ impl<'a> Candidate<'a> {
                 && (own.references.len() == stored.references.len() || own.format == "AVRO")
                 && own.references.iter().all(|it| stored.references.contains(it))
                 && attributes::select(own, stored)
+                && (!self.has_references_of(stored) || self.resolves_like(&stored.references))
         })
+    }
+
+    /// Whether these references give each name the same schema as its own. Their order decides between two versions of one name.
+    fn resolves_like(&self, references: &[Reference]) -> bool {
+        let (state, context) = (self.view.state, subject::context(self.subject));
+        let by_name = [self.content.references.as_slice(), references].into_iter().map(|references| {
+            let all = parser::dependencies(state, context, references).ok()?;
+            Some(BTreeMap::from_iter(all.into_iter().map(|it| (it.name, it.text))))
+        });
+        self.content.references == references || by_name.collect::<Option<Vec<_>>>().is_some_and(|it| it[0] == it[1])
     }
 
     /// For one of [`Candidate::similar`], whose references include its own.
@@ -227,9 +239,14 @@ impl<'a> Candidate<'a> {
             schema.storable(&self.submitted)
         };
         let mut content = Content { text: storable.text.clone(), ..self.content.clone() };
-        if self.is_normalized {
-            // Confluent sorts them too, and compares them in order.
-            content.references.sort();
+        if self.is_normalized && !content.references.is_sorted() {
+            // Confluent sorts them too, and compares them in order. That must not change the schema that was checked.
+            let mut sorted = self.content.clone();
+            sorted.references.sort();
+            let again = self.view.parser.parse(self.view.state, context, &sorted, Strictness::Stored);
+            if self.resolves_like(&sorted.references) && again.is_ok_and(|it| it.schema.is_equivalent(schema)) {
+                content.references = sorted.references;
+            }
         }
         if schema.format() != Format::Protobuf {
             return (Version::new(self.subject, number, id, content), storable);

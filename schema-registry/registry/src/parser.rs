@@ -81,10 +81,9 @@ impl Parser {
     ) -> Result<Arc<Parsed>> {
         let unknown = || Error::invalid_schema(format!("the type {} is not AVRO, PROTOBUF or JSON", content.format));
         let format = Format::from_name(&content.format).ok_or_else(unknown)?;
-        let mut walk = Walk { state, seen: HashSet::new(), dependencies: Vec::new() };
-        walk.visit(context, &content.references, 0).map_err(Error::invalid_schema)?;
+        let dependencies = dependencies(state, context, &content.references)?;
 
-        let texts = || walk.dependencies.iter().flat_map(|it| [it.name, it.text]).chain([content.text.as_str()]);
+        let texts = || dependencies.iter().flat_map(|it| [it.name, it.text]).chain([content.text.as_str()]);
         if texts().map(str::len).sum::<usize>() > TOTAL_BYTES_MAX {
             return Err(Error::invalid_schema(format!("with its references, it exceeds {TOTAL_BYTES_MAX} bytes")));
         }
@@ -94,7 +93,7 @@ impl Parser {
         }
 
         let _permit = self.permit();
-        let schema = Schema::parse(format, &content.text, &walk.dependencies, strictness);
+        let schema = Schema::parse(format, &content.text, &dependencies, strictness);
         let schema = schema.map_err(Error::invalid_schema)?;
         let parsed = Arc::new(Parsed { canonical: schema.canonical(), schema, normalized: OnceLock::new() });
         let entry = Entry { bytes: SLOT_BYTES + key.2.heap_bytes() + parsed.bytes(), parsed: parsed.clone() };
@@ -120,6 +119,17 @@ impl Parser {
         *running.unwrap_or_else(PoisonError::into_inner) += 1;
         Permit(self)
     }
+}
+
+/// What the references resolve to, transitively. Of several schemas with one name, the first that is reached counts.
+pub(crate) fn dependencies<'a>(
+    state: &'a State,
+    context: &str,
+    references: &'a [Reference],
+) -> Result<Vec<Dependency<'a>>> {
+    let mut walk = Walk { state, seen: HashSet::new(), dependencies: Vec::new() };
+    walk.visit(context, references, 0).map_err(Error::invalid_schema)?;
+    Ok(walk.dependencies)
 }
 
 impl Drop for Permit<'_> {

@@ -186,6 +186,36 @@ fn normalizing_sorts_the_references() {
     );
 }
 
+#[test]
+fn references_keep_an_order_that_decides_between_two_versions_of_an_import() {
+    let reference = |name: &str, version: i32| json!({ "name": name, "subject": name, "version": version });
+    let (cart, money) = (reference("cart", 1), reference("money", 2));
+    let importer = |text: &str, references: Value| with(proto(text), "references", references);
+    let order = |references: Value| {
+        importer("import 'cart'; import 'money'; message Order { optional Money total = 1; }", references)
+    };
+    // With `cart` first, `money` is its version 1.
+    let (direct, sorted) = (json!([money, cart]), json!([cart, money]));
+    let as_submitted = Ok(json!({ "id": 4, "references": direct }));
+    check(
+        &Cluster::default().node(),
+        &[
+            ("PUT /config", json!({ "compatibility": "NONE" }), Ok(json!({}))),
+            ("POST /subjects/money/versions", proto("message Money { optional int32 cents = 1; }"), id(1)),
+            ("POST /subjects/money/versions", proto("message Money { optional string cents = 1; }"), id(2)),
+            (
+                "POST /subjects/cart/versions",
+                importer("import 'money'; message Cart {}", json!([reference("money", 1)])),
+                id(3),
+            ),
+            ("POST /subjects/s/versions?normalize=true", order(direct.clone()), as_submitted),
+            ("POST /subjects/s", order(direct), id(4)),
+            ("POST /subjects/s", order(sorted.clone()), Err(40403)),
+            ("POST /subjects/s/versions", order(sorted), id(5)),
+        ],
+    );
+}
+
 fn node() -> Registry {
     let node = Cluster::default().node();
     check(&node, &[("POST /subjects/acme/versions", proto(OPTIONS), id(1))]);

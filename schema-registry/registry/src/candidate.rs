@@ -128,7 +128,7 @@ impl<'a> Candidate<'a> {
             lossy.is_ok_and(|it| it.schema.is_equivalent(&self.parsed.schema) && self.has_indexes_of(&it))
         };
         self.find(versions).or_else(|| self.similar(versions).find(is_lossy_reprint)).or_else(|| {
-            let is_source = self.parsed.schema.source_test(&self.submitted)?;
+            let is_source = self.view.parser.with_permit(|| self.parsed.schema.source_test(&self.submitted))?;
             self.similar(versions).find(|it| {
                 let stored = self.view.parser.stored(self.view.state, it);
                 stored.is_ok_and(|it| is_source(&it.schema) && self.has_indexes_of(&it))
@@ -233,11 +233,13 @@ impl<'a> Candidate<'a> {
 
     fn stored_form(&self, number: i32, id: i32) -> (Version, Storable) {
         let (schema, context) = (&self.parsed.schema, subject::context(self.subject));
-        let storable = if self.is_normalized {
-            schema.storable_normalized(&self.submitted)
-        } else {
-            schema.storable(&self.submitted)
-        };
+        let storable = self.view.parser.with_permit(|| {
+            if self.is_normalized {
+                schema.storable_normalized(&self.submitted)
+            } else {
+                schema.storable(&self.submitted)
+            }
+        });
         let mut content = Content { text: storable.text.clone(), ..self.content.clone() };
         if self.is_normalized && !content.references.is_sorted() {
             // Confluent sorts them too, and compares them in order. That must not change the schema that was checked.

@@ -114,6 +114,12 @@ impl Parser {
         reader.schema.incompatibilities(&writer.schema, policy)
     }
 
+    /// Runs work that links a Protobuf schema, which takes as much memory as parsing it. The work must not call the parser.
+    pub(crate) fn with_permit<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _permit = self.permit();
+        work()
+    }
+
     fn permit(&self) -> Permit<'_> {
         let running = self.finished.wait_while(lock(&self.running), |running| *running >= PARSES_MAX);
         *running.unwrap_or_else(PoisonError::into_inner) += 1;

@@ -176,6 +176,30 @@ fn at_the_limit_stored_schemas_are_served_and_only_new_versions_are_refused() {
 }
 
 #[test]
+fn a_lookup_that_links_a_cached_schema_waits_for_a_permit() {
+    let node = Cluster::default().node();
+    let body = |text: &str| json!({ "schemaType": "PROTOBUF", "schema": text });
+    let miss = || check(&node, &[("POST /subjects/s", body("message Other {}"), Err(40403))]);
+    check(&node, &[("POST /subjects/s/versions", body("message M {}"), id(1))]);
+    // From here on, both schemas are cached.
+    miss();
+
+    let (parser, (done, finished)) = (&node.store.parser, std::sync::mpsc::channel());
+    assert_eq!(crate::limits::PARSES_MAX, 2);
+    std::thread::scope(|scope| {
+        let is_blocked = || {
+            scope.spawn(move || {
+                miss();
+                done.send(()).unwrap();
+            });
+            finished.recv_timeout(Duration::from_millis(100)).is_err()
+        };
+        assert!(parser.with_permit(|| parser.with_permit(is_blocked)));
+    });
+    finished.try_recv().unwrap();
+}
+
+#[test]
 fn a_list_of_all_schemas_takes_only_the_memory_of_its_text() {
     let (node, _) = subscribed(&stored(1000));
     let caller = Caller { principal: "admin".to_owned(), peer: [127, 0, 0, 1].into() };

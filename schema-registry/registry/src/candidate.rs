@@ -10,12 +10,13 @@
 use crate::error::{Error, Result};
 use crate::json::Json;
 use crate::limits::BATCH_BYTES_MAX;
-use crate::parser::Parsed;
-use crate::record::{Content, Kind, Version};
+use crate::parser::{self, Parsed};
+use crate::record::{Content, Kind, Reference, Version};
 use crate::view::View;
 use crate::{attributes, guid, subject};
 use schemas::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX};
 use schemas::{Format, Policy, Storable, Strictness};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A schema that has been parsed for one subject.
@@ -127,7 +128,7 @@ impl<'a> Candidate<'a> {
             lossy.is_ok_and(|it| it.schema.is_equivalent(&self.parsed.schema) && self.has_indexes_of(&it))
         };
         self.find(versions).or_else(|| self.similar(versions).find(is_lossy_reprint)).or_else(|| {
-            let is_source = self.parsed.schema.source_test(&self.submitted)?;
+            let is_source = self.view.parser.with_permit(|| self.parsed.schema.source_test(&self.submitted))?;
             self.similar(versions).find(|it| {
                 let stored = self.view.parser.stored(self.view.state, it);
                 stored.is_ok_and(|it| is_source(&it.schema) && self.has_indexes_of(&it))
@@ -149,7 +150,18 @@ impl<'a> Candidate<'a> {
                 && (own.references.len() == stored.references.len() || own.format == "AVRO")
                 && own.references.iter().all(|it| stored.references.contains(it))
                 && attributes::select(own, stored)
+                && (!self.has_references_of(stored) || self.resolves_like(&stored.references))
         })
+    }
+
+    /// Whether these references give each name the same schema as its own. Their order decides between two versions of one name.
+    fn resolves_like(&self, references: &[Reference]) -> bool {
+        let (state, context) = (self.view.state, subject::context(self.subject));
+        let by_name = [self.content.references.as_slice(), references].into_iter().map(|references| {
+            let all = parser::dependencies(state, context, references).ok()?;
+            Some(BTreeMap::from_iter(all.into_iter().map(|it| (it.name, it.text))))
+        });
+        self.content.references == references || by_name.collect::<Option<Vec<_>>>().is_some_and(|it| it[0] == it[1])
     }
 
     /// For one of [`Candidate::similar`], whose references include its own.
@@ -221,15 +233,22 @@ impl<'a> Candidate<'a> {
 
     fn stored_form(&self, number: i32, id: i32) -> (Version, Storable) {
         let (schema, context) = (&self.parsed.schema, subject::context(self.subject));
-        let storable = if self.is_normalized {
-            schema.storable_normalized(&self.submitted)
-        } else {
-            schema.storable(&self.submitted)
-        };
+        let storable = self.view.parser.with_permit(|| {
+            if self.is_normalized {
+                schema.storable_normalized(&self.submitted)
+            } else {
+                schema.storable(&self.submitted)
+            }
+        });
         let mut content = Content { text: storable.text.clone(), ..self.content.clone() };
-        if self.is_normalized {
-            // Confluent sorts them too, and compares them in order.
-            content.references.sort();
+        if self.is_normalized && !content.references.is_sorted() {
+            // Confluent sorts them too, and compares them in order. That must not change the schema that was checked.
+            let mut sorted = self.content.clone();
+            sorted.references.sort();
+            let again = self.view.parser.parse(self.view.state, context, &sorted, Strictness::Stored);
+            if self.resolves_like(&sorted.references) && again.is_ok_and(|it| it.schema.is_equivalent(schema)) {
+                content.references = sorted.references;
+            }
         }
         if schema.format() != Format::Protobuf {
             return (Version::new(self.subject, number, id, content), storable);

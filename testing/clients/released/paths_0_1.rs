@@ -36,7 +36,7 @@ mod of_broker {
     fn controller(controller: &mut Controller) -> Option<Ticket> {
         use Output::Append;
         controller.appended(Ticket(1), Ok(()));
-        if let Some(Append { ticket, .. }) = controller.poll() { Some(ticket) } else { controller.last_unfinished() }
+        if let Some(Append { ticket, .. }) = controller.poll() { Some(ticket) } else { controller.last_pending_change() }
     }
 
     fn metadata(empty: MetadataImage, bytes: &[u8]) -> Result<MetadataImage, ReplayError> {

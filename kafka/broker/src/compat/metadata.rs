@@ -32,6 +32,20 @@ impl Predecessors {
 }
 
 impl Controller {
+    /// An alias of [`Self::uncommitted_image`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `uncommitted_image`")]
+    pub fn newest(&self) -> &std::sync::Arc<MetadataImage> {
+        self.uncommitted_image()
+    }
+
+    /// An alias of [`Self::last_pending_change`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `last_pending_change`")]
+    pub fn last_unfinished(&self) -> Option<crate::controller::ChangeTicket> {
+        self.last_pending_change()
+    }
+
     /// An alias of [`Self::adopt_committed_image`].
     #[doc(hidden)]
     #[deprecated(note = "use `adopt_committed_image`")]

@@ -160,7 +160,7 @@ impl Controller {
     }
 
     /// The newest metadata, including changes that are not committed yet. The next change is validated against it.
-    pub fn newest(&self) -> &Arc<MetadataImage> {
+    pub fn uncommitted_image(&self) -> &Arc<MetadataImage> {
         &self.newest
     }
 
@@ -175,7 +175,7 @@ impl Controller {
     }
 
     /// The newest change that is not done yet.
-    pub fn last_unfinished(&self) -> Option<ChangeTicket> {
+    pub fn last_pending_change(&self) -> Option<ChangeTicket> {
         let published = || self.published.back().map(|(_, ticket)| *ticket);
         self.in_flight.back().map(|staged| staged.ticket).or_else(published)
     }

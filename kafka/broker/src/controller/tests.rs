@@ -73,7 +73,7 @@ fn the_first_start_sets_the_cluster_id_and_later_ones_keep_it() {
     assert_eq!(first.cluster_id().map(str::len), Some(22));
     assert_eq!(begin(first.clone(), 8 << 64), first);
 
-    let mut again = Controller::new(Arc::clone(started(1).newest()), 1, 8);
+    let mut again = Controller::new(Arc::clone(started(1).uncommitted_image()), 1, 8);
     again.start_without_quorum();
     assert_eq!(settle(&mut again, 1).1, Vec::<Vec<u8>>::new(), "nothing to write");
 }
@@ -98,15 +98,15 @@ fn deleted_topics_are_forgotten_with_the_log() {
     let mut controller = started(1);
     stage(&mut controller, &counted("a", None, None));
     let mut plan = controller.plan();
-    plan.delete_topic(controller.newest().topic("a").unwrap()).unwrap();
+    plan.delete_topic(controller.uncommitted_image().topic("a").unwrap()).unwrap();
     controller.stage(plan);
     settle(&mut controller, 1);
-    assert_eq!(controller.newest().deleted().len(), 1);
+    assert_eq!(controller.uncommitted_image().deleted().len(), 1);
 
-    let mut committed = MetadataImage::clone(controller.newest());
-    committed.forget_deleted(controller.newest().deleted());
+    let mut committed = MetadataImage::clone(controller.uncommitted_image());
+    committed.forget_deleted(controller.uncommitted_image().deleted());
     controller.adopt_committed_image(&committed);
-    assert!(controller.newest().deleted().is_empty());
+    assert!(controller.uncommitted_image().deleted().is_empty());
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn overlapping_changes_see_each_other_and_fail_together() {
     controller.appended(first, Err(ErrorCode::KafkaStorageError));
     let failed = |ticket| ControllerOutput::Done { ticket, result: Err(ErrorCode::KafkaStorageError) };
     assert_eq!([controller.poll(), controller.poll()], [Some(failed(first)), Some(failed(second))]);
-    assert_eq!(controller.newest().topic_count(), 0);
+    assert_eq!(controller.uncommitted_image().topic_count(), 0);
     controller.appended(second, Ok(()));
     assert_eq!(controller.poll(), None, "it was given up");
     stage(&mut controller, &counted("a", None, None));
@@ -139,7 +139,7 @@ fn replay_builds_the_same_image_with_and_without_a_snapshot() {
     let mut log = settle(&mut controller, 1).1;
     stage(&mut controller, &counted("a", Some(2), None));
     log.extend(settle(&mut controller, 1).1);
-    let middle = (controller.newest().end_offset(), snapshot::encode(controller.newest()));
+    let middle = (controller.uncommitted_image().end_offset(), snapshot::encode(controller.uncommitted_image()));
     let mut plan = controller.plan();
     let topic = Arc::clone(plan.image().topic("a").expect("there"));
     plan.delete_topic(&topic).expect("not internal");
@@ -148,7 +148,7 @@ fn replay_builds_the_same_image_with_and_without_a_snapshot() {
     log.extend(settle(&mut controller, 1).1);
     let views = || log.iter().map(|batch| BatchView::parse(batch).expect("a batch").0);
     let whole = image_of(MetadataImage::default(), None, views()).expect("replays");
-    assert_eq!(whole, **controller.newest());
+    assert_eq!(whole, **controller.uncommitted_image());
     assert_eq!(image_of(MetadataImage::default(), Some((middle.0, &middle.1)), views()), Ok(whole));
     let gap = image_of(MetadataImage::default(), None, views().skip(1)).expect_err("the first batch is missing");
     assert_eq!(gap, ReplayError::Gap { expected: 0, got: 2 });
@@ -220,9 +220,9 @@ fn partitions_grow_and_never_shrink() {
 #[test]
 fn the_offsets_topic_is_compacted_durable_and_not_deletable() {
     let mut controller = started(1);
-    let new = auto_topic(controller.newest(), "__consumer_offsets");
+    let new = auto_topic(controller.uncommitted_image(), "__consumer_offsets");
     stage(&mut controller, &new);
-    let topic = Arc::clone(controller.newest().topic("__consumer_offsets").expect("there"));
+    let topic = Arc::clone(controller.uncommitted_image().topic("__consumer_offsets").expect("there"));
     assert!(topic.internal);
     assert_eq!(topic.partitions.len(), 50);
     assert_eq!(topic.partitions[0].replicas, [1]);

@@ -110,7 +110,7 @@ pub(crate) fn belongs_to_deleted_topic(header: Header<'_>, image: &MetadataImage
     id.is_some_and(|id| image.topic_by_id(Uuid(id)).is_none())
 }
 
-/// Splits records, in order, into batches of at most `bytes_max`. Only a snapshot, the deletion of a whole group, or
+/// Splits records, in order, into batches of at most `bytes_max`. Only a full rewrite, the deletion of a whole group, or
 /// the offsets of thousands of partitions need more than one.
 pub(crate) fn batches(records: Vec<GroupRecord>, bytes_max: usize) -> Vec<Vec<GroupRecord>> {
     let mut batches: Vec<Vec<GroupRecord>> = Vec::new();

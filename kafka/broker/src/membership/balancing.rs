@@ -1,6 +1,6 @@
 //! Connects the active controller's [balancer](crate::controller::balancer) to the quorum and to the brokers.
 
-use super::Membership;
+use super::ClusterManager;
 use crate::cluster::context::Context;
 use crate::cluster::links::{Call, Channel};
 use crate::controller::Controller;
@@ -11,7 +11,7 @@ use crate::settings::ClusterSettings;
 use protocol::messages::DescribeLogDirsRequest;
 use raft::Address;
 
-impl Membership {
+impl ClusterManager {
     /// Runs the balancer, and sends its DescribeLogDirs requests. Returns whether the controller or the quorum may have
     /// new output.
     pub(crate) fn balance(
@@ -24,7 +24,9 @@ impl Membership {
         let has_run = controller.balance(timer, &mut |id| self.replica.quorum.retire_voter(cx.now.into(), id));
 
         while let Some(measurement) = controller.balancer.poll_measurement() {
-            let Some(at) = controller.newest().endpoint(measurement.broker, &cluster.inter_broker_listener_name) else {
+            let Some(at) =
+                controller.uncommitted_image().endpoint(measurement.broker, &cluster.inter_broker_listener_name)
+            else {
                 controller.handle_measurement(measurement, None);
                 continue;
             };

@@ -3,7 +3,7 @@
 //! A broker never acts on an image from before its registration, because the partition leaderships in such an image
 //! were given to the broker's previous process.
 
-use super::{Context, Membership, MembershipCall};
+use super::{ClusterManager, Context, MembershipCall};
 use crate::cluster::health::NodeHealth;
 use crate::cluster::lifecycle::check_levels;
 use crate::cluster::links::Channel;
@@ -26,7 +26,7 @@ const CONTROLLER_REGISTRATION_RETRY_MS: u64 = 1_000;
 /// The interval between warnings that there is no active controller.
 const WARN_INTERVAL_MS: u64 = 60_000;
 
-impl Membership {
+impl ClusterManager {
     /// Registers and sends heartbeats. Leaves the quorum once a controlled shutdown is complete.
     pub(crate) fn drive_lifecycle(
         &mut self,
@@ -47,8 +47,8 @@ impl Membership {
 
         // A single-node cluster needs no registration request or heartbeats: its controller registers the broker
         // directly, in `leader_changed`.
-        let needs_session =
-            controller.map_or_else(|| self.replica.image().has_peers(), |it| lifecycle.needs_session(it.newest()));
+        let needs_session = controller
+            .map_or_else(|| self.replica.image().has_peers(), |it| lifecycle.needs_session(it.uncommitted_image()));
         let controller = self.replica.controller().map(|(_, at)| at);
         let has_caught_up = self.replica.quorum.has_caught_up();
 

@@ -63,10 +63,10 @@ pub(crate) enum MembershipEvent {
     Respond(Origin, Header, raft::Reply),
     Disk(raft::DiskOp),
     /// The metadata log is committed up to this offset. If this node is the active controller, pass the offset to
-    /// [`Membership::on_committed`].
+    /// [`ClusterManager::on_committed`].
     Committed(Offset),
     /// The quorum's leader or epoch has changed. Replace this node's controller, if any, with the result of
-    /// [`Membership::leader_changed`].
+    /// [`ClusterManager::leader_changed`].
     Leader(LeaderAndEpoch),
     /// The controlled shutdown has moved away every leadership that it could, and the node may stop.
     Stopped,
@@ -74,10 +74,12 @@ pub(crate) enum MembershipEvent {
     Failed(String),
 }
 
-/// The cluster membership of one node. After each input or command, call [`Membership::poll_event`] until it returns
+/// A node's part in the cluster: Kafka's `KafkaRaftManager` and `BrokerLifecycleManager` in one state machine.
+///
+/// After each input or command, call [`ClusterManager::poll_event`] until it returns
 /// `None`.
 #[derive(Debug)]
-pub(crate) struct Membership {
+pub(crate) struct ClusterManager {
     replica: MetadataReplica,
     lifecycle: BrokerLifecycle,
     /// Detects full, failed and hanging log directories with a periodic test write, the disk *probe*.
@@ -91,7 +93,7 @@ pub(crate) struct Membership {
     system: Now,
     /// The end and `kraft.version` of a corrupt metadata log that is being fetched again. Otherwise both are zero.
     log_before_corruption: (OffsetAndEpoch, i16),
-    /// The requests to which the quorum has not responded yet, by their [`raft::ReplyTo`].
+    /// The requests to which the Raft client has not responded yet, by their [`raft::ReplyTo`].
     pending_requests: FxHashMap<u64, (Origin, Header)>,
     request_count: u64,
     /// The quorum's epoch as of the last handled effect.
@@ -123,7 +125,7 @@ pub(crate) struct Membership {
     sender_checks: sender_checks::SenderChecks,
 }
 
-impl Membership {
+impl ClusterManager {
     pub(crate) fn new(
         now: Now,
         settings: &Arc<BrokerSettings>,
@@ -131,8 +133,8 @@ impl Membership {
         on_disk: FoundMetadata,
         decoded_snapshot: Option<Replay>,
         log_before_corruption: (OffsetAndEpoch, i16),
-    ) -> Result<Membership, String> {
-        Ok(Membership {
+    ) -> Result<ClusterManager, String> {
+        Ok(ClusterManager {
             replica: MetadataReplica::new(
                 now,
                 settings,
@@ -200,7 +202,7 @@ impl Membership {
             ClusterInput::MetadataFilesLost => self.replica.force_snapshot(),
             ClusterInput::MetadataDiskFull => self.is_log_full = true,
             ClusterInput::Leave => self.lifecycle.begin_controlled_shutdown(now.mono_ms),
-            _ => unreachable!("`Membership` does not handle this input"),
+            _ => unreachable!("`ClusterManager` does not handle this input"),
         }
     }
 

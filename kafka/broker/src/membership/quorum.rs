@@ -1,7 +1,10 @@
-//! Hosts the Raft state machine (`raft::Quorum`) on shard 0: its requests and disk operations, and the controller that
+//! Hosts the Raft client (`raft::Quorum`, Kafka's `KafkaRaftClient`) on shard 0: its requests and disk operations, and the controller that
 //! exists while this node is the leader.
 //!
-//! To follow a controller election, read `poll_event`, which executes the quorum's effects, and then `leader_changed`,
+//! The controller collects the records of each metadata change in a `Plan`, like Kafka's `ControllerResult`. To *stage* a
+//! plan is to apply it in memory and queue its append. `links` are the outbound connections, like Kafka's `NetworkClient`.
+//!
+//! To follow a controller election, read `poll_event`, which executes the Raft client's effects, and then `leader_changed`,
 //! which creates the controller on the winner. Three safeguards that KRaft does not have also hook in here. An election
 //! in a healthy cluster can be read without them:
 //!
@@ -13,7 +16,7 @@
 //!   surviving controller.
 
 use super::sender_checks::COMMITTED_METADATA_CONFLICT;
-use super::{Context, Membership, MembershipCall, MembershipEvent};
+use super::{ClusterManager, Context, MembershipCall, MembershipEvent};
 use crate::Chunk;
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, CallError, Channel, Outcome};
@@ -31,7 +34,7 @@ use protocol::{ApiKey, ErrorCode, VersionRange};
 use raft::{AlarmKind, LeaderAndEpoch, Quorum, ReplyTo};
 use std::sync::Arc;
 
-impl Membership {
+impl ClusterManager {
     pub(crate) fn handle_request(
         &mut self,
         cx: &mut Context<'_>,
@@ -129,12 +132,12 @@ impl Membership {
         self.replica.last_snapshot().map(|(id, bytes)| ClusterEffect::StoreSnapshot(id, bytes))
     }
 
-    /// Appends a controller change to the log. If the quorum does not accept all of its batches, this node resigns, and
+    /// Appends a controller change to the log. If the Raft client does not accept all of its batches, this node resigns, and
     /// the next controller starts from what the log has.
     pub(crate) fn append(&mut self, cx: &mut Context<'_>, ticket: ChangeTicket, batches: &[u8], from: &Controller) {
-        let (applied, next) = (self.replica.image().end_offset(), from.newest());
+        let (applied, next) = (self.replica.image().end_offset(), from.uncommitted_image());
         let (quorum, now) = (&mut self.replica.quorum, cx.now.into());
-        let is_only_change = quorum.log_end().offset == applied && from.last_unfinished() == Some(ticket);
+        let is_only_change = quorum.log_end().offset == applied && from.last_pending_change() == Some(ticket);
         match iter_batches(batches)
             .flatten()
             .try_fold(0, |_, batch| quorum.append(now, self.epoch.0, batch.bytes().to_vec()))
@@ -157,7 +160,7 @@ impl Membership {
         cx.wake();
     }
 
-    /// Handles the quorum's timer. Returns the snapshot to store, if one is due.
+    /// Handles the Raft client's timer. Returns the snapshot to store, if one is due.
     pub(crate) fn drive_quorum(&mut self, now: Now) -> Option<ClusterEffect> {
         if self.replica.quorum.deadline_ms().is_some_and(|ms| ms <= now.mono_ms) {
             self.replica.quorum.handle_timeout(now.into());
@@ -180,12 +183,12 @@ impl Membership {
         // A single-node cluster has no broker sessions to expire. Its remaining tasks are not worth waking an idle
         // shard for, so they use a temporary timer whose deadline is discarded, and run when the shard next wakes for
         // another reason.
-        let has_sessions = self.lifecycle.needs_session(controller.newest());
+        let has_sessions = self.lifecycle.needs_session(controller.uncommitted_image());
         let timer = if has_sessions { timer } else { &mut Timer::new(now) };
         if !timer.is_due(controller.sessions.deadline_ms()) {
             return false;
         } else if !has_sessions {
-            controller.sessions = Sessions::new(controller.newest(), None, now.mono_ms);
+            controller.sessions = Sessions::new(controller.uncommitted_image(), None, now.mono_ms);
         }
 
         let mut plan = controller.plan();
@@ -229,7 +232,7 @@ impl Membership {
         controller.adopt_committed_image(self.replica.image());
     }
 
-    /// Executes the quorum's effects until it reaches one that the caller must handle, such as a commit or a leader
+    /// Executes the Raft client's effects until it reaches one that the caller must handle, such as a commit or a leader
     /// change, and returns that one as an event.
     pub(crate) fn poll_event(&mut self, cx: &mut Context<'_>, cluster: &ClusterSettings) -> Option<MembershipEvent> {
         loop {
@@ -352,7 +355,7 @@ impl Membership {
             return None;
         }
 
-        // The quorum reports this node as the leader only after the node has applied the whole log, so the image is
+        // The Raft client reports this node as the leader only after the node has applied the whole log, so the image is
         // complete.
         let image = Arc::new(self.replica.image().clone());
         let mut controller =
@@ -368,7 +371,6 @@ impl Membership {
         // timeouts, that takes longer, so their sessions are extended too.
         controller.sessions.extend_for_controller_discovery(&image, self.replica.quorum.timeout_extension_ms());
 
-        // A `Plan` collects the records of one metadata change, like Kafka's `ControllerResult`.
         let mut plan = controller.plan();
 
         // The previous controller failed in the middle of a metadata transaction (KIP-868), so abort that transaction.

@@ -14,7 +14,7 @@
 //! (*) That happens when a voter restarts with an empty disk and formats it. The check applies only if this node has
 //! the sender's cluster id, or no topics.
 
-use super::Membership;
+use super::ClusterManager;
 use crate::Chunk;
 use crate::cluster::provenance::{INCARNATION_IDS_MAX, SenderInfo};
 use crate::controller::duplicates::{self, RejectedRegistrations};
@@ -84,7 +84,7 @@ impl SenderChecks {
     }
 }
 
-impl Membership {
+impl ClusterManager {
     /// The end of this node's log, as far as it is known to be committed.
     pub(crate) fn committed_end(&self) -> OffsetAndEpoch {
         let (quorum, stored) = (&self.replica.quorum, self.sender_checks.stored_committed);

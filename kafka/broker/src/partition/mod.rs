@@ -236,8 +236,8 @@ impl<S: Storage> Partitions<S> {
             let reply_to = ReplyTo { shard, request_id, slot };
             match request {
                 PartitionRequest::Produce(params) => self.produce(now, reply_to, key, params),
-                PartitionRequest::WriteTxnMarker(params, decided_ms) => {
-                    self.submit_append(now, key, QueuedAppend::TxnMarker(reply_to, params, decided_ms));
+                PartitionRequest::WriteTxnMarker(params, prepared_ms) => {
+                    self.submit_append(now, key, QueuedAppend::TxnMarker(reply_to, params, prepared_ms));
                 }
                 PartitionRequest::Fetch(params) => fetches.push((reply_to, key, params)),
                 PartitionRequest::Acknowledge(params) => self.record_acknowledgement(key, &params),

@@ -112,7 +112,7 @@ impl<C: Chunk> ControllerHost<C> {
     /// The change that a response must wait for. A request that changed nothing has still read uncommitted metadata, so
     /// it waits for the earlier changes, as in Kafka: a topic that "already exists" may not be committed yet.
     fn awaited_change(&mut self, own_ticket: Option<ChangeTicket>) -> Option<ChangeTicket> {
-        let ticket = own_ticket.or_else(|| self.controller()?.last_unfinished());
+        let ticket = own_ticket.or_else(|| self.controller()?.last_pending_change());
         ticket.filter(|_| !marks::injected_bug!("broker: acknowledge a change before it is durable"))
     }
 
@@ -242,7 +242,7 @@ impl<S: Storage> Broker<S> {
         let ControllerHost { controller: Some(controller), topic_deletions, .. } = &mut self.controller_host else {
             return false;
         };
-        let (key, newest) = (request.header.key, Arc::clone(controller.newest()));
+        let (key, newest) = (request.header.key, Arc::clone(controller.uncommitted_image()));
         if key == ApiKey::DeleteTopics
             && topic_deletions::is_backed_up(&self.image)
             && let Some(timeout_ms) =
@@ -269,7 +269,7 @@ impl<S: Storage> Broker<S> {
             return self.respond_without_controller(request, planner, Some(&ErrorCode::NotController.into()));
         };
 
-        let newest = Arc::clone(controller.newest());
+        let newest = Arc::clone(controller.uncommitted_image());
         let access = Access::new(&newest, &request.client, request.header.key).audited(&self.audit, self.now.mono_ms);
         if let Err(code) = access.cluster() {
             return self.respond_without_controller(request, planner, Some(&code.into()));

@@ -216,7 +216,7 @@ impl<S: Storage> Broker<S> {
             let routed = (0..).zip(&local.partitions).map(|(slot, partition)| {
                 let key = self.image.partition_key(&partition.topic, partition.partition);
                 let owner = self.image.owner(key.topic, key.index, self.shard_count);
-                (owner, slot, key, PartitionRequest::WriteTxnMarker(params, Some(markers.decided_ms)))
+                (owner, slot, key, PartitionRequest::WriteTxnMarker(params, Some(markers.prepared_ms)))
             });
             let (routed, request_id) = (routed.collect(), self.pending_requests.next_id());
             // Each partition's result returns through `handle_partition_response` in `pending_requests.rs`, which

@@ -146,7 +146,7 @@ impl World {
             let mut plan = controller.plan();
             records.iter().for_each(|record| plan.push(record.clone()));
             controller.stage(plan);
-            self.image = Arc::clone(controller.newest());
+            self.image = Arc::clone(controller.uncommitted_image());
             self.brokers[0].drive_controller();
             return self.run();
         }

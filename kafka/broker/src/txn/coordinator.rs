@@ -48,7 +48,7 @@ pub(crate) struct Markers {
     pub(crate) epoch: i16,
     pub(crate) is_commit: bool,
     /// The wall-clock time of the PrepareCommit or PrepareAbort record. It becomes a commit marker's timestamp.
-    pub(crate) decided_ms: i64,
+    pub(crate) prepared_ms: i64,
     /// The transaction's protocol version: see [`version`](super::state::Transaction::version).
     pub(crate) version: i16,
     pub(crate) partitions: Vec<TopicPartition>,

@@ -71,7 +71,7 @@ impl TxnCoordinator {
             producer_id: prepared.producer_id,
             epoch: prepared.epoch,
             is_commit: prepared.state == State::PrepareCommit,
-            decided_ms: prepared.updated_ms,
+            prepared_ms: prepared.updated_ms,
             version: prepared.version,
             partitions: std::mem::take(&mut progress.unsent),
         }));

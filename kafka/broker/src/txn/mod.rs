@@ -15,7 +15,8 @@
 //! 3. [`writes`] appends that as a [`record`], and responds once it is durable. The transaction is now committed.
 //! 4. [`markers`] sends a marker to each of its partitions, through [`remote`] if another broker leads it. The leader
 //!    appends the marker in `partition/produce/txn_markers.rs`, and responds once the high watermark has passed it.
-//! 5. When every partition has responded, the coordinator appends `CompleteCommit`, and the next transaction may begin.
+//! 5. When every partition has responded, the state is `CompleteCommit`, and the next transaction may begin. Unlike in Kafka,
+//!    that record's append is deferred, and the next transaction's first record may replace it.
 //!
 //! `serve/transactions.rs` connects the coordinator to the rest of the broker. The result of step 3 returns to the
 //! client's shard as `ShardMessage::TxnResult` (`serve/shard_message.rs`). In step 4, a local partition's result

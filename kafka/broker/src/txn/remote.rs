@@ -94,7 +94,7 @@ pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<MarkersW
 
     // Ringlog extends the request with the time of each transaction's PrepareCommit or PrepareAbort record, which
     // becomes a commit marker's timestamp.
-    let times: Vec<i64> = sent.iter().map(|(markers, _)| markers.decided_ms).collect();
+    let times: Vec<i64> = sent.iter().map(|(markers, _)| markers.prepared_ms).collect();
     let call = Call {
         key: WriteTxnMarkersRequest::KEY,
         versions: WriteTxnMarkersRequest::VERSIONS,

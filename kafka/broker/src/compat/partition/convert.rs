@@ -190,7 +190,7 @@ impl<C> From<Ask<C>> for PartitionRequest<C> {
         match old {
             Ask::Produce(params) => Self::Produce(params.into()),
             Ask::Mark(params) => Self::WriteTxnMarker(params.into(), None),
-            Ask::MarkDecided(params, decided_ms) => Self::WriteTxnMarker(params.into(), Some(decided_ms)),
+            Ask::MarkDecided(params, prepared_ms) => Self::WriteTxnMarker(params.into(), Some(prepared_ms)),
             Ask::Fetch(params) => Self::Fetch(params.into()),
             Ask::ListOffset(params) => Self::ListOffsets(params),
             Ask::ListSegments { timestamp, count_max } => Self::ListSegments { timestamp, count_max },
@@ -208,7 +208,9 @@ impl<C> From<PartitionRequest<C>> for Ask<C> {
         match new {
             PartitionRequest::Produce(params) => Self::Produce(params.into()),
             PartitionRequest::WriteTxnMarker(params, None) => Self::Mark(params.into()),
-            PartitionRequest::WriteTxnMarker(params, Some(decided_ms)) => Self::MarkDecided(params.into(), decided_ms),
+            PartitionRequest::WriteTxnMarker(params, Some(prepared_ms)) => {
+                Self::MarkDecided(params.into(), prepared_ms)
+            }
             PartitionRequest::Fetch(params) | PartitionRequest::Acknowledge(params) => Self::Fetch(params.into()),
             PartitionRequest::ListOffsets(params) => Self::ListOffset(params),
             PartitionRequest::ListSegments { timestamp, count_max } => Self::ListSegments { timestamp, count_max },

@@ -80,7 +80,7 @@ impl Rig {
     }
 
     fn by_broker(&self, counts: impl Fn(&PartitionImage, i32) -> bool) -> Vec<usize> {
-        let image = self.controller.newest();
+        let image = self.controller.uncommitted_image();
         image.brokers().into_iter().map(|id| image.partitions().filter(|it| counts(it, id)).count()).collect()
     }
 
@@ -146,7 +146,7 @@ fn a_job_moves_a_few_partitions_at_a_time_and_survives_a_failover() {
     for _ in 0..2 {
         rig.run(2);
         assert_eq!((rig.replicas()[3], rig.status().queued.unwrap().1), (4, 1100));
-        rig.controller = Controller::new(rig.controller.newest().clone(), 1, 2);
+        rig.controller = Controller::new(rig.controller.uncommitted_image().clone(), 1, 2);
     }
 
     rig.slow.clear();
@@ -189,7 +189,7 @@ fn racks_are_repaired() {
     let mut rig = Rig::new("aabb", vec![vec![1, 2], vec![3, 4]]);
     rig.set("balancer.enable", "true").unwrap();
     rig.run(3);
-    assert!(rig.controller.newest().partitions().all(|it| (it.replicas[0] <= 2) != (it.replicas[1] <= 2)));
+    assert!(rig.controller.uncommitted_image().partitions().all(|it| (it.replicas[0] <= 2) != (it.replicas[1] <= 2)));
 }
 
 #[test]
@@ -235,7 +235,7 @@ fn a_cancellation_spares_manual_moves_across_a_failover() {
     move_by_hand(&mut rig, "later");
     assert_eq!(rig.replicas(), [3, 3, 1, 2]);
 
-    rig.controller = Controller::new(rig.controller.newest().clone(), 1, 2);
+    rig.controller = Controller::new(rig.controller.uncommitted_image().clone(), 1, 2);
     // The second is a client's retry.
     for _ in 0..2 {
         rig.set(JOB, "cancel").unwrap();
@@ -256,12 +256,13 @@ fn a_cancellation_reverts_its_own_moves_beside_more_manual_ones_than_a_config_li
         old.iter().for_each(|old| plan.reassign(old, &[1, 4]).unwrap());
         plan.add_manual_moves(&old);
     });
-    let moving = |rig: &Rig| rig.controller.newest().partitions().filter(|it| !it.adding_replicas.is_empty()).count();
+    let moving =
+        |rig: &Rig| rig.controller.uncommitted_image().partitions().filter(|it| !it.adding_replicas.is_empty()).count();
     assert_eq!(moving(&rig), 201);
 
     rig.set(JOB, "cancel").unwrap();
     rig.run(2);
-    assert_eq!((moving(&rig), rig.controller.newest().topic("t").unwrap().replication_factor()), (200, 2));
+    assert_eq!((moving(&rig), rig.controller.uncommitted_image().topic("t").unwrap().replication_factor()), (200, 2));
 }
 
 #[test]
@@ -308,7 +309,7 @@ fn a_single_replica_stays_writable_when_a_new_one_fails() {
     rig.run(2);
     rig.change(|plan| plan.fence(2));
 
-    let topic = rig.controller.newest().topic("t").unwrap();
+    let topic = rig.controller.uncommitted_image().topic("t").unwrap();
     let by_kafka = PartitionImage { eligible_leader_replicas: Some(vec![2]), ..topic.partitions[0].clone() };
     assert_eq!([&topic.partitions[0], &by_kafka].map(|it| topic.min_isr_to_commit(it)), [1, 2]);
 }
@@ -317,7 +318,7 @@ fn a_single_replica_stays_writable_when_a_new_one_fails() {
 fn a_replication_factor_job_leaves_a_recreated_topic_alone() {
     let mut rig = Rig::new("aaa", vec![vec![1]]);
     rig.set(JOB, "replication-factor t 2").unwrap();
-    let topic = Arc::clone(rig.controller.newest().topic("t").unwrap());
+    let topic = Arc::clone(rig.controller.uncommitted_image().topic("t").unwrap());
     rig.change(|plan| plan.delete_topic(&topic)).unwrap();
     rig.create("t", Layout::Manual(vec![vec![1, 2, 3]]));
 

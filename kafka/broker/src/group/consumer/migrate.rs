@@ -41,9 +41,9 @@ impl GroupCoordinator {
     pub(super) fn upgrade_classic_group(&mut self, id: &GroupId, mut state: ConsumerGroup) -> Vec<GroupRecord> {
         tracing::info!(group = %id, members = state.members.len(), "the group changes to the consumer protocol");
         state.charge_all_to(&self.cx.memory);
-        let snapshot = records::snapshot(id, &state);
+        let group_records = records::all_records(id, &state);
         let mut records = self.create_or_replace_group(id, Box::new(state));
-        records.extend(snapshot);
+        records.extend(group_records);
 
         // Tearing down the classic group has cancelled its members' session timers, so start them again.
         if let Some(state) = self.groups.get(id).and_then(Group::consumer) {

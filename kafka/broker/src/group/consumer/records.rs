@@ -134,7 +134,7 @@ pub(crate) fn group_tombstones(group: &GroupId, state: &ConsumerGroup) -> Vec<Gr
 }
 
 /// Records that recreate the whole group.
-pub(super) fn snapshot(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecord> {
+pub(super) fn all_records(group: &GroupId, state: &ConsumerGroup) -> Vec<GroupRecord> {
     let mut records: Vec<GroupRecord> =
         state.members.iter().map(|(id, m)| member_metadata_record(group, id, &m.metadata)).collect();
     records.push(group_epoch(group, state));

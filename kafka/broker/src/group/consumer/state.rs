@@ -212,8 +212,8 @@ impl ModernGroup for ConsumerGroup {
         &mut self.persistence
     }
 
-    fn snapshot(&self, group: &GroupId) -> Vec<GroupRecord> {
-        records::snapshot(group, self)
+    fn all_records(&self, group: &GroupId) -> Vec<GroupRecord> {
+        records::all_records(group, self)
     }
 
     fn member_tombstones(&self, group: &GroupId, id: &MemberId) -> Vec<GroupRecord> {

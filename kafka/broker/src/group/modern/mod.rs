@@ -58,7 +58,7 @@ pub(crate) trait ModernGroup: Replay + Any + Debug + Send {
     fn persistence(&mut self) -> &mut PersistenceState;
 
     /// Records that recreate the whole group.
-    fn snapshot(&self, group: &GroupId) -> Vec<GroupRecord>;
+    fn all_records(&self, group: &GroupId) -> Vec<GroupRecord>;
 
     /// Tombstones of one member, in the order that Kafka requires on replay.
     fn member_tombstones(&self, group: &GroupId, id: &MemberId) -> Vec<GroupRecord>;

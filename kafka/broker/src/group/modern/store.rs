@@ -3,7 +3,7 @@
 //! a restart could lose. The exception is a single record that exceeds the maximum batch size, which is never stored.
 //!
 //! A failed append is not rolled back in memory: the members get an error in place of the new state, and retry.
-//! Instead, the group's next update writes a snapshot, which here means all records of the group.
+//! Instead, the group's next update rewrites all records of the group.
 
 use super::{GroupUpdate, ModernGroup};
 use crate::group::classic::join::JoinReply;
@@ -51,8 +51,8 @@ fn failed(reply: Reply, error: ErrorCode) -> Reply {
 /// Tracks how far the log has caught up with a group's state in memory.
 #[derive(Debug, Default)]
 pub(crate) struct PersistenceState {
-    /// An append has failed, so the group's next update writes a snapshot: all of the group's records.
-    needs_snapshot: bool,
+    /// An append has failed, so the group's next update rewrites all of the group's records.
+    needs_rewrite: bool,
     /// Removed members whose tombstones are not known to be durable.
     removed_members: BTreeSet<MemberId>,
     last_append: Option<AppendToken>,
@@ -78,14 +78,14 @@ impl PersistenceState {
         match result {
             Err(error) => {
                 tracing::warn!(%group, ?error, "the append of a group's records failed");
-                self.needs_snapshot = true;
-                // MESSAGE_TOO_LARGE does not fail the appends behind it. The oversized record recurs in every snapshot,
+                self.needs_rewrite = true;
+                // MESSAGE_TOO_LARGE does not fail the appends behind it. The oversized record recurs in every rewrite,
                 // so the responses to all members would otherwise fail until the member with that record has left.
                 if error != ErrorCode::MessageTooLarge {
                     self.failed_through = self.last_append.map(|last| (error, last));
                 }
             }
-            Ok(()) if self.last_append == Some(token) && !self.needs_snapshot => self.removed_members.clear(),
+            Ok(()) if self.last_append == Some(token) && !self.needs_rewrite => self.removed_members.clear(),
             Ok(()) => {}
         }
         match self.failed_through {
@@ -96,7 +96,7 @@ impl PersistenceState {
 }
 
 impl dyn ModernGroup {
-    /// Tombstones of removed members that a failed append may have left in the log. A snapshot does not mention such
+    /// Tombstones of removed members that a failed append may have left in the log. A rewrite does not mention such
     /// members.
     fn removed_member_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
         let removed_members = self.persistence().removed_members.clone();
@@ -110,7 +110,7 @@ impl dyn ModernGroup {
     /// All tombstones that are needed to delete or convert the group.
     pub(crate) fn all_tombstones(&mut self, group: &GroupId) -> Vec<GroupRecord> {
         let mut records =
-            if self.persistence().needs_snapshot { self.removed_member_tombstones(group) } else { Vec::new() };
+            if self.persistence().needs_rewrite { self.removed_member_tombstones(group) } else { Vec::new() };
         records.extend(self.tombstones(group));
         records
     }
@@ -152,10 +152,10 @@ impl Group {
 
         // After a failed append the log lacks part of the group's state, so write all of the group's records again.
         // They replace the records of this update, except for its tombstones, which are still needed.
-        if std::mem::take(&mut state.persistence().needs_snapshot) {
+        if std::mem::take(&mut state.persistence().needs_rewrite) {
             records.retain(|record| record.value.is_none());
             records.extend(state.removed_member_tombstones(&self.id));
-            records.extend(state.snapshot(&self.id));
+            records.extend(state.all_records(&self.id));
         }
         let last = state.persistence().last_append;
         match deferred {

@@ -90,7 +90,7 @@ pub(super) fn group_tombstones(group: &GroupId) -> [GroupRecord; 3] {
     [ASSIGNMENT_EPOCH, TOPICS, EPOCH].map(|kind| GroupRecord { key: group_key(kind, group), value: None })
 }
 
-pub(super) fn snapshot(group: &GroupId, state: &ShareGroup) -> Vec<GroupRecord> {
+pub(super) fn all_records(group: &GroupId, state: &ShareGroup) -> Vec<GroupRecord> {
     let mut records = vec![group_epoch(group, state), state_topics(group, state)];
     for (id, it) in &state.members {
         records.extend([

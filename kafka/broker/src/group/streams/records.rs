@@ -140,7 +140,7 @@ pub(super) fn whole_member(group: &GroupId, id: &MemberId, state: &StreamsMember
     ]
 }
 
-pub(super) fn snapshot(group: &GroupId, state: &StreamsGroup) -> Vec<GroupRecord> {
+pub(super) fn all_records(group: &GroupId, state: &StreamsGroup) -> Vec<GroupRecord> {
     let mut records: Vec<GroupRecord> = state.topology.iter().map(|it| topology(group, it)).collect();
     records.push(group_metadata(group, &state.metadata));
     records.extend(state.members.iter().flat_map(|(id, member)| whole_member(group, id, member)));

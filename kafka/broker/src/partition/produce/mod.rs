@@ -170,8 +170,8 @@ impl<S: Storage> Partitions<S> {
         let attempt = match &mut append {
             QueuedAppend::Produce(reply_to, params) => self.try_produce(now, *reply_to, key, params),
             QueuedAppend::Internal(batch, _, callback) => self.try_append_internal(key, batch, *callback),
-            QueuedAppend::TxnMarker(reply_to, params, decided_ms) => {
-                self.try_append_marker(now, *reply_to, key, params, *decided_ms)
+            QueuedAppend::TxnMarker(reply_to, params, prepared_ms) => {
+                self.try_append_marker(now, *reply_to, key, params, *prepared_ms)
             }
         };
 

@@ -14,7 +14,7 @@ use protocol::batch::Marker;
 use protocol::region::is_rollback_marker;
 
 impl<S: Storage> Partitions<S> {
-    /// Appends a marker, and responds once the high watermark has passed it. `decided_ms` is the time of the
+    /// Appends a marker, and responds once the high watermark has passed it. `prepared_ms` is the time of the
     /// coordinator's prepare record, if known.
     ///
     /// An ordinary marker is validated and appended, and its response then waits in the purgatory. The two special
@@ -25,7 +25,7 @@ impl<S: Storage> Partitions<S> {
         reply_to: ReplyTo,
         key: PartitionKey,
         params: &TxnMarkerParams,
-        decided_ms: Option<i64>,
+        prepared_ms: Option<i64>,
     ) -> Result<Attempt, ProduceError> {
         let TxnMarkerParams { producer_id, epoch, marker, .. } = *params;
 
@@ -60,8 +60,8 @@ impl<S: Storage> Partitions<S> {
             marker
         };
 
-        // A commit marker's timestamp is the time at which the coordinator decided to commit.
-        let timestamp_ms = decided_ms.filter(|_| marker.is_commit).unwrap_or(now.wall_ms);
+        // A commit marker's timestamp is that of the transaction's PrepareCommit record.
+        let timestamp_ms = prepared_ms.filter(|_| marker.is_commit).unwrap_or(now.wall_ms);
         let batch = to_append.to_batch(producer_id, epoch, timestamp_ms);
         if self.with_replicas(|replicas| replicas.append_unvalidated(key, &batch))? == Attempt::Blocked {
             return Ok(Attempt::Blocked);

@@ -37,7 +37,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
         body.topic_names.into_iter().map(|name| DeleteTopicState { name: Some(name), topic_id: Uuid::ZERO }).collect()
     };
 
-    let allowed = is_enabled(planning.controller.newest());
+    let allowed = is_enabled(planning.controller.uncommitted_image());
     let mut mutations = MutationQuota::of(planning, request, STRICT_QUOTA_SINCE);
     let (plan, responses) = if allowed {
         plan(planning, &mut mutations, &named)
@@ -86,7 +86,7 @@ fn plan(
     };
 
     let mut plan = controller.plan();
-    let before = Arc::clone(controller.newest());
+    let before = Arc::clone(controller.uncommitted_image());
     let targets: Vec<Result<Arc<TopicImage>, Rejection>> = named
         .iter()
         .map(|topic| match (topic.name.as_deref(), topic.topic_id) {

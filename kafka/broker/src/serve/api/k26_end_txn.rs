@@ -1,6 +1,6 @@
 //! EndTxn, key 26, versions 0 to 5.
 //!
-//! Behaviour: the response is sent once the decision is replicated in `__transaction_state` (acks=all), and the markers
+//! Behaviour: the response is sent once PrepareCommit or PrepareAbort is replicated in `__transaction_state` (acks=all), and the markers
 //! follow. A retry gets the same response. Version 5 bumps the epoch with every transaction, and returns the producer
 //! id and epoch for the next one.
 //!

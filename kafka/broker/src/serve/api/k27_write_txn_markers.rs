@@ -9,7 +9,7 @@
 //! | INVALID_PRODUCER_EPOCH | the producer is in a later epoch |
 //! | NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS, KAFKA_STORAGE_ERROR, REQUEST_TIMED_OUT | as for Produce |
 //!
-//! KIPs: 98, 664, 1228. Deviations: a commit marker from a Ringlog coordinator has the time of its decision, not of its
+//! KIPs: 98, 664, 1228. Deviations: a commit marker from a Ringlog coordinator has the time of PrepareCommit, not of its
 //! append.
 
 use crate::partition::request::{PartitionRequest, PartitionResponse, TxnMarkerParams};

@@ -19,7 +19,7 @@ use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource};
 /// Plans the deletion of ACLs.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(DeleteAclsRequest::decode)?, planning.controller.plan());
-    let (image, mut ids) = (planning.controller.newest(), Vec::new());
+    let (image, mut ids) = (planning.controller.uncommitted_image(), Vec::new());
     let results = body.filters.iter().map(|requested| {
         let filter = Filter {
             resource: Resource::of(requested.resource_type_filter),

@@ -14,7 +14,7 @@ use protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenRespon
 /// Renews a token.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(RenewDelegationTokenRequest::decode)?, planning.controller.plan());
-    let (image, now_ms) = (planning.controller.newest(), planning.now.wall_ms);
+    let (image, now_ms) = (planning.controller.uncommitted_image(), planning.now.wall_ms);
     let renewed = tokens::settings(image, &request.client).and_then(|settings| {
         let mut token = tokens::find(image, settings, &body.hmac)?;
         if token.expiration_timestamp < now_ms {

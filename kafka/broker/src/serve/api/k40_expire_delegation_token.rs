@@ -15,7 +15,7 @@ use protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResp
 /// Changes a token's expiry time, or deletes it.
 pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>) -> Result<Change, Disconnect> {
     let (body, mut plan) = (request.body(ExpireDelegationTokenRequest::decode)?, planning.controller.plan());
-    let (image, now_ms) = (planning.controller.newest(), planning.now.wall_ms);
+    let (image, now_ms) = (planning.controller.uncommitted_image(), planning.now.wall_ms);
     let expired = tokens::settings(image, &request.client).and_then(|settings| {
         let mut token = tokens::find(image, settings, &body.hmac)?;
         if !tokens::belongs(&token, request.client.principal()) {

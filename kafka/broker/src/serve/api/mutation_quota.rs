@@ -18,7 +18,8 @@ pub(super) struct MutationQuota {
 impl MutationQuota {
     pub(super) fn of<C>(planning: &Planning<'_>, request: &Request<C>, strict_since: i16) -> MutationQuota {
         let (id, now_ms) = (request.header.client_id.as_deref(), planning.now.mono_ms);
-        let allowance = Allowance::of_client(planning.controller.newest(), Kind::Mutation, &request.client, id, now_ms);
+        let allowance =
+            Allowance::of_client(planning.controller.uncommitted_image(), Kind::Mutation, &request.client, id, now_ms);
         MutationQuota { allowance, is_strict: request.header.version >= strict_since, now_ms, delay_ms: 0 }
     }
 

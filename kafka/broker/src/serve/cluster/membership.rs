@@ -1,4 +1,4 @@
-//! Drives the node's [`Membership`] on shard 0, and connects it with the controller and the other shards.
+//! Drives the node's [`ClusterManager`] on shard 0, and connects it with the controller and the other shards.
 
 use super::{Cluster, context};
 use crate::cluster::ClusterEffect;
@@ -7,7 +7,7 @@ use crate::controller::ChangeTicket;
 use crate::cores::Endpoint;
 use crate::io::Timer;
 use crate::log_dirs::DirId;
-use crate::membership::{Membership, MembershipEvent, SenderVerdict};
+use crate::membership::{ClusterManager, MembershipEvent, SenderVerdict};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
 use crate::serve::host::Effect;
@@ -22,7 +22,7 @@ impl<C> Cluster<C> {
         Some(self.membership.as_ref()?.kraft_version(cluster))
     }
 
-    /// See [`Membership::controllers`].
+    /// See [`ClusterManager::controllers`].
     pub(crate) fn controllers(&self, image: &MetadataImage, listener: &str) -> (i32, Vec<Endpoint>) {
         let membership = self.membership.as_ref();
         membership.map_or((-1, Vec::new()), |it| it.controllers(image, listener))
@@ -43,7 +43,8 @@ impl<S: Storage> Broker<S> {
         let on_disk = std::mem::take(&mut self.cluster.metadata_on_disk);
         let snapshot = self.cluster.decoded_snapshot.take().map(|it| *it);
         let log_before_corruption = self.cluster.log_before_corruption;
-        match Membership::new(self.now, &self.settings, self.shard_count, on_disk, snapshot, log_before_corruption) {
+        match ClusterManager::new(self.now, &self.settings, self.shard_count, on_disk, snapshot, log_before_corruption)
+        {
             Ok(mut membership) => {
                 let (probe_contents, committed) = std::mem::take(&mut self.cluster.previous_run);
                 membership.adopt_previous_run(&probe_contents, committed);
@@ -62,9 +63,9 @@ impl<S: Storage> Broker<S> {
                 self.forward_to_active_controller(request);
             }
         } else if let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster()) {
-            // Two checks precede the quorum, and a healthy cluster's requests pass both. The sender is checked for
+            // Two checks precede the Raft client, and a healthy cluster's requests pass both. The sender is checked for
             // conflicting committed metadata and for a duplicate node id. A forced recovery (`ringlog cluster recover`)
-            // then takes the uploads of newer metadata, and the fetches that the quorum must not see. If either returns
+            // then takes the uploads of newer metadata, and the fetches that the Raft client must not see. If either returns
             // a code, that is the response. For an accepted upload, the code is NONE.
             let early_response = match membership.check_sender(self.now, request, &mut body, cluster) {
                 SenderVerdict::Accepted => membership.serve_recovery_request(self.now, request, &body),
@@ -91,7 +92,7 @@ impl<S: Storage> Broker<S> {
         else {
             return;
         };
-        if membership.can_store(controller.newest()) {
+        if membership.can_store(controller.uncommitted_image()) {
             membership.append(context!(self), ticket, batches, controller);
         } else {
             controller.appended(ticket, Err(ErrorCode::KafkaStorageError));
@@ -152,7 +153,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Runs the timers of the quorum, the controller and the balancer.
+    /// Runs the timers of the Raft client, the controller and the balancer.
     pub(super) fn drive_quorum(&mut self, cluster: &ClusterSettings, timer: &mut Timer) {
         let Some(membership) = &mut self.cluster.membership else { return };
 
@@ -214,7 +215,7 @@ impl<S: Storage> Broker<S> {
         }
     }
 
-    /// Executes the quorum's effects: responses, disk writes, commits and leader changes.
+    /// Executes the Raft client's effects: responses, disk writes, commits and leader changes.
     pub(super) fn drain_quorum(&mut self) {
         while let (Some(membership), cluster) = (&mut self.cluster.membership, self.settings.cluster())
             && let Some(event) = membership.poll_event(context!(self), cluster)

@@ -155,7 +155,7 @@ impl<S: Storage> Broker<S> {
 
     /// Calls the region link or the restore points, and then performs the metadata changes and events that result.
     fn with_staged_changes(&mut self, call: impl FnOnce(&mut Self)) {
-        let last_change = |broker: &mut Self| broker.controller_host.controller().map(|it| it.last_unfinished());
+        let last_change = |broker: &mut Self| broker.controller_host.controller().map(|it| it.last_pending_change());
         let before = last_change(self);
         call(self);
 

@@ -53,7 +53,7 @@ impl<R> TopicDeletions<R> {
 
     /// Requests a restore point. `timeout_ms` is how long the client, or the broker that has forwarded `request`, waits.
     pub(crate) fn push_deletion(&mut self, controller: &mut Controller, request: R, timeout_ms: u64, now: Now) {
-        let is_stale = controller.newest().lasting_backup_problem(now.wall_ms).is_some();
+        let is_stale = controller.uncommitted_image().lasting_backup_problem(now.wall_ms).is_some();
         let number = request_restore_point(controller);
         let wait_ms_max = if is_stale { STALE_WAIT_MS_MAX } else { DELETION_WAIT_MS_MAX };
         let deadline_ms = now.mono_ms + wait_ms_max.min(timeout_ms / 2);

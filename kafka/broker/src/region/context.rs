@@ -35,7 +35,7 @@ impl<P> Context<'_, P> {
 
     /// Stages a change, if this node is the active controller and the cluster's role still is `role`.
     pub(super) fn change_region(&mut self, role: RegionRole, change: impl FnOnce(&mut Plan)) {
-        if let Some(controller) = self.controller.as_mut().filter(|it| it.newest().region_role() == role) {
+        if let Some(controller) = self.controller.as_mut().filter(|it| it.uncommitted_image().region_role() == role) {
             let mut plan = controller.plan();
             change(&mut plan);
             controller.stage(plan);

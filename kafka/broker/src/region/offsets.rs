@@ -263,7 +263,9 @@ impl Region {
     }
 
     pub(super) fn create_offsets_topic(&mut self, cx: &mut Context<'_>) {
-        let Some(controller) = cx.controller.as_mut().filter(|it| it.newest().topic(OFFSETS_TOPIC).is_none()) else {
+        let Some(controller) =
+            cx.controller.as_mut().filter(|it| it.uncommitted_image().topic(OFFSETS_TOPIC).is_none())
+        else {
             return;
         };
         let mut plan = controller.plan();

@@ -24,10 +24,9 @@ pub(super) struct Promotion {
 
 impl Region {
     pub(super) fn decide_promotion(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
-        let is_wanted = cx
-            .controller
-            .as_ref()
-            .is_some_and(|it| it.newest().region_role() == RegionRole::Promoting && !it.newest().is_cut_pending());
+        let is_wanted = cx.controller.as_ref().is_some_and(|it| {
+            it.uncommitted_image().region_role() == RegionRole::Promoting && !it.uncommitted_image().is_cut_pending()
+        });
         let now_ms = timer.now_ms;
         if !is_wanted {
             self.duties.promotion = None;
@@ -78,7 +77,7 @@ impl Region {
     }
 
     fn refuse_promotion(&mut self, cx: &mut Context<'_>, why: &str) {
-        let is_granted = cx.controller.as_ref().is_some_and(|it| it.newest().is_cut_pending());
+        let is_granted = cx.controller.as_ref().is_some_and(|it| it.uncommitted_image().is_cut_pending());
         if self.duties.promotion.take().is_some() && !is_granted {
             marks::reached!("region: a promotion was refused");
             cx.change_region(RegionRole::Promoting, |plan| {

@@ -62,7 +62,7 @@ impl Region {
         let reports: Vec<_> = followers.chain(backup_round.map(|round| (timer.now_ms, round))).collect();
         let current = cx.image.round();
         // An older release would reject every change to a topic with an unknown setting.
-        let is_upgraded = cx.controller.as_ref().is_some_and(|it| it.newest().allows_new_formats());
+        let is_upgraded = cx.controller.as_ref().is_some_and(|it| it.uncommitted_image().allows_new_formats());
         let next = duties.rounds.next(current, &reports, timer.now_ms).filter(|_| is_upgraded && !role.follows());
         // The first round must begin before the follower's first baseline.
         duties.rounds.due_ms = timer.after(if next.is_some() { ROUND_MS_MIN } else { ROUND_MS_MIN / 10 });

@@ -17,7 +17,7 @@ impl Region {
     pub(super) fn create_shadows(&mut self, cx: &mut Context<'_>, peers_role: RegionRole) {
         let Some(peer) = self.peer.clone() else { return };
         // An older release would neither replicate them nor honor a revocation.
-        let is_upgraded = cx.controller.as_ref().is_some_and(|it| it.newest().allows_new_formats());
+        let is_upgraded = cx.controller.as_ref().is_some_and(|it| it.uncommitted_image().allows_new_formats());
         if !is_upgraded || peer.logs.values().all(|log| log.name != TRANSACTIONS_TOPIC) {
             return;
         }
@@ -36,7 +36,7 @@ impl Region {
 impl Context<'_> {
     /// Removes what an earlier role or another primary has left behind.
     pub(super) fn drop_stale_shadows(&mut self) {
-        let Some(image) = self.controller.as_ref().map(|it| it.newest()) else { return };
+        let Some(image) = self.controller.as_ref().map(|it| it.uncommitted_image()) else { return };
         let role = image.region_role();
         let source = image.region_value(PEER_ID).filter(|_| role.follows());
         let shadows = SHADOWS.iter().filter_map(|(name, _)| image.shadow(name));

@@ -101,7 +101,9 @@ pub(super) struct Attempt {
 impl Region {
     /// Begins the next stage when the last one is over.
     pub(super) fn drive_cut(&mut self, cx: &mut Context<'_>, timer: &mut Timer) {
-        while self.duties.cut.waiting == 0 && cx.controller.as_ref().is_some_and(|it| it.newest().is_region_frozen()) {
+        while self.duties.cut.waiting == 0
+            && cx.controller.as_ref().is_some_and(|it| it.uncommitted_image().is_region_frozen())
+        {
             let attempt = &mut self.duties.cut;
             let next = match (attempt.failure.take(), attempt.stage) {
                 (Some(why), _) => self.retry_cut(cx, &why),

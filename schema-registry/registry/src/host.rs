@@ -43,7 +43,7 @@ pub trait Host: Send + Sync + 'static {
     /// The leader epoch of `_schemas` in the metadata that [`Host::history`] comes from. It must not block.
     fn leader_epoch(&self) -> Option<i32>;
 
-    /// The limit on the memory of schemas, in bytes. At it, new versions are refused. It must not change.
+    /// The limit on the memory of schemas, in bytes. At it, new versions and growing settings are refused. It must not change.
     fn memory_bytes_max(&self) -> usize {
         usize::MAX
     }

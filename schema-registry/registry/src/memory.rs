@@ -1,9 +1,12 @@
-//! What the state's entries are charged, and the limit on their sum. A stored record always loads, so only registrations are refused.
+//! What the state's entries are charged, and the limit on their sum. A stored record always loads, so only requests are refused.
 
 use crate::error::{Code, Result};
+use crate::json::Json;
 use crate::limits::CACHE_BYTES_MAX;
-use crate::record::{Content, Reference, Version};
+use crate::record::{self, Content, Record, Reference, Version};
+use crate::request::Write;
 use crate::state::{Setting, State};
+use crate::subject::GLOBAL_SCOPE;
 use schemas::memory::{HeapSize, arc_bytes, block_bytes};
 
 /// The broker setting with the limit.
@@ -15,15 +18,30 @@ const SUBJECT_BYTES: usize = 48 + 48 + 160;
 const VERSION_BYTES: usize = 32 + 72 + 88;
 /// An entry of a hash map, for another GUID, a fingerprint, a reference's target or a setting.
 const ENTRY_BYTES: usize = 96;
+/// The size of a record's value that has room for a mode, or for a level, a policy and the flags.
+const SMALL_SETTING_BYTES: usize = 256;
 
-/// Refuses a new version if the state has reached `bytes_max`, less the room of the parser's cache.
+/// Whether the limit applies to the change that starts with this record. A small setting of a known scope is exempt, because the
+/// deletions that free memory may need another mode first.
+pub(crate) fn needs_room(state: &State, write: &Write, first: &Record) -> bool {
+    let (Write::Set(kind, scope, _), Some(value)) = (write, &first.1) else {
+        return matches!(write, Write::Register(..));
+    };
+    let is_known = scope.is_empty() || scope == GLOBAL_SCOPE || state.versions(scope).next().is_some();
+    match state.setting(*kind, scope) {
+        Some(old) => value.len() > record::bytes(&Json::Object(old.value.clone())).len().max(SMALL_SETTING_BYTES),
+        None => !is_known || value.len() > SMALL_SETTING_BYTES,
+    }
+}
+
+/// Refuses a change if the state has reached `bytes_max`, less the room of the parser's cache.
 pub(crate) fn require_room(state: &State, bytes_max: usize) -> Result<()> {
     if state.bytes() + cache_bytes_max(bytes_max) < bytes_max {
         return Ok(());
     }
     Err(Code::NotPermitted.with(format!(
-        "The registry's memory of {bytes_max} bytes is used up. Delete unused subjects permanently, or raise {MEMORY_SETTING} \
-         and restart the broker."
+        "The registry's memory of {bytes_max} bytes is used up. Delete unused configs, or subjects permanently, or raise \
+         {MEMORY_SETTING} and restart the broker."
     )))
 }
 

@@ -136,7 +136,7 @@ impl Registry {
             Route::Write(route) => {
                 let decide = |state: &State| {
                     let decision = self.with_view(state, caller, query, |view| decide::decide(view, route))?;
-                    if matches!(route, Write::Register(..)) && !decision.records.is_empty() {
+                    if decision.records.first().is_some_and(|it| memory::needs_room(state, route, it)) {
                         memory::require_room(state, self.store.host.memory_bytes_max())?;
                     }
                     Ok(decision)

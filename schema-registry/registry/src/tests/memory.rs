@@ -157,7 +157,7 @@ fn the_state_knows_its_memory_and_deletions_return_it() {
 }
 
 #[test]
-fn at_the_limit_stored_schemas_are_served_and_only_new_versions_are_refused() {
+fn at_the_limit_stored_schemas_are_served_and_new_versions_are_refused() {
     let cluster = stored(3);
     cluster.world().memory_bytes_max = Some(3000);
     let node = cluster.node();
@@ -171,6 +171,31 @@ fn at_the_limit_stored_schemas_are_served_and_only_new_versions_are_refused() {
             ("DELETE /subjects/t-shop.T1", NONE, Ok(json!([1]))),
             ("DELETE /subjects/t-shop.T1?permanent=true", NONE, Ok(json!([1]))),
             ("POST /subjects/s/versions", record(&[]), id(4)),
+        ],
+    );
+}
+
+#[test]
+fn at_the_limit_settings_cannot_grow_but_can_still_allow_a_deletion() {
+    let (cluster, done) = (stored(3), || Ok(json!({})));
+    let config = |bytes: usize| json!({ "compatibilityGroup": "g".repeat(bytes) });
+    let mode = |mode: &str| json!({ "mode": mode });
+    check(&cluster.node(), &[("PUT /config/old", config(1000), done()), ("PUT /mode", mode("READONLY"), done())]);
+
+    cluster.world().memory_bytes_max = Some(1000);
+    check(
+        &cluster.node(),
+        &[
+            ("PUT /mode/new", mode("READWRITE"), Err(42205)),
+            ("PUT /mode/t-shop.T1", mode("READWRITE"), done()),
+            ("DELETE /subjects/t-shop.T1", NONE, Ok(json!([1]))),
+            ("PUT /mode", mode("READWRITE"), done()),
+            ("PUT /config/new", config(1), Err(42205)),
+            ("PUT /config/t-shop.T2", config(1000), Err(42205)),
+            ("PUT /config/t-shop.T2", json!({ "compatibility": "FULL" }), done()),
+            ("PUT /config/old", config(1001), Err(42205)),
+            ("PUT /config/old", config(900), done()),
+            ("DELETE /config/old", NONE, done()),
         ],
     );
 }

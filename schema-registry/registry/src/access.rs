@@ -8,24 +8,42 @@ use crate::record::Version;
 use crate::request::Selector;
 use crate::subject;
 use crate::view::{Action, View};
-use std::collections::HashSet;
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// Whether the caller may read each version that a request has visited, by subject and number.
+pub(crate) type Visited = RefCell<HashMap<(Arc<str>, i32), bool>>;
 
 impl<'a> View<'a> {
     /// Soft-deleted referrers count, because records with their ids must stay decodable.
+    ///
+    /// The search is depth-first, and a view visits each version once. One counts as unreadable while it is on the path, so a cycle,
+    /// which only another writer can store, may deny access but never grants it.
     pub(crate) fn may_read_version(&self, version: &Version) -> bool {
-        if self.may_read(&version.subject) {
-            return true;
-        }
-        let (mut pending, mut seen) = (vec![version], HashSet::new());
-        while let Some(target) = pending.pop() {
-            for referrer in self.state.referrers(target).iter().filter(|it| seen.insert((&*it.subject, it.number))) {
-                if self.may_read(&referrer.subject) {
+        let key = |it: &Version| (it.subject.clone(), it.number);
+        let mut visited = self.visited.borrow_mut();
+        let mut path: Vec<(_, std::slice::Iter<'a, Arc<Version>>)> = Vec::new();
+        let mut next = Some(version);
+        loop {
+            if let Some(current) = next {
+                let known = visited.get(&key(current)).copied();
+                if known.unwrap_or_else(|| self.may_read(&current.subject)) {
+                    visited.insert(key(current), true);
+                    visited.extend(path.into_iter().map(|(target, _)| (target, true)));
                     return true;
                 }
-                pending.push(referrer);
+                if known.is_none() {
+                    visited.insert(key(current), false);
+                    path.push((key(current), self.state.referrers(current).iter()));
+                }
+            }
+            let Some((_, referrers)) = path.last_mut() else { return false };
+            next = referrers.next().map(|it| &**it);
+            if next.is_none() {
+                path.pop();
             }
         }
-        false
     }
 
     /// The error does not reveal whether the version exists.

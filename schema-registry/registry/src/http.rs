@@ -110,7 +110,7 @@ impl Handler for Registry {
         let (caller, request) =
             self.admit(http).ok().filter(|(_, it)| it.query.text("format") != Some("serialized"))?;
         let body = self.store.peek(|state| {
-            self.known_schema(state, &caller, &request).or_else(|| self.known_version(state, &caller, &request))
+            self.known_schema_inline(state, &caller, &request).or_else(|| self.known_version(state, &caller, &request))
         })?;
         // A large response needs a handler's thread, which bounds the memory of those that are not read.
         (body.len() <= CHUNK_BYTES).then(|| self.response(Ok(body)))

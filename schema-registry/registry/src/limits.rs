@@ -26,6 +26,8 @@ pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const LEASE: Duration = Duration::from_millis(25);
 /// The size of a body that is parsed on the thread that serves all connections.
 pub(crate) const INLINE_BODY_BYTES_MAX: usize = 16 << 10;
+/// The number of versions with one id that are authorized on that thread.
+pub(crate) const INLINE_HOLDERS_MAX: usize = 256;
 /// The age at which a state is reloaded, since compaction may have removed tombstones that it has not seen. It is far below the
 /// default `delete.retention.ms`.
 pub(crate) const STATE_AGE_MAX: Duration = Duration::from_secs(3600);

@@ -1,9 +1,10 @@
 //! One node's registry: it routes requests, and follows the topic in the background.
 
+use crate::access::Visited;
 use crate::error::{Error, Result};
 use crate::http::Verified;
 use crate::kafka::KafkaLog;
-use crate::limits::LEASE;
+use crate::limits::{INLINE_HOLDERS_MAX, LEASE};
 use crate::log::Log;
 use crate::request::{Query, Read, Request, Route, Submission, Write};
 use crate::state::State;
@@ -11,6 +12,7 @@ use crate::store::Store;
 use crate::view::{Action, View};
 use crate::write::{self, Writer};
 use crate::{Caller, Counters, Host, Permission, Status, candidate, decide, lock, memory, read};
+use schemas::wire::SchemaId;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Once};
@@ -164,9 +166,27 @@ impl Registry {
         })
     }
 
+    /// Like [`Registry::known_schema`], if that takes bounded work: few versions have the id, and none needs a search of its referrers.
+    pub(crate) fn known_schema_inline(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
+        let holders = match request.route {
+            Route::Read(Read::Schema(SchemaId::Id(id), _)) => state.with_id(id),
+            Route::Read(Read::Schema(SchemaId::Guid(guid), _)) => state.with_guid(guid),
+            _ => return None,
+        };
+        let is_bounded = holders.len() <= INLINE_HOLDERS_MAX
+            && holders.iter().all(|it| state.referrers(it).is_empty() || self.may_read(caller, &it.subject));
+        if is_bounded { self.known_schema(state, caller, request) } else { None }
+    }
+
     /// Whether an authorized caller gets its response without a catch-up, whatever the lease.
     pub(crate) fn needs_no_broker(&self, state: &State, request: &Request) -> bool {
-        let view = View { state, parser: &self.store.parser, query: &request.query, allows: &|_| true };
+        let view = View {
+            state,
+            parser: &self.store.parser,
+            query: &request.query,
+            allows: &|_| true,
+            visited: Visited::default(),
+        };
         match request.route {
             Route::Constant(_) | Route::ClusterId => true,
             Route::Read(Read::Schema(id, _)) => read::known_context(&view, id).is_some(),
@@ -203,7 +223,7 @@ impl Registry {
 
     fn with_view<T>(&self, state: &State, caller: &Caller, query: &Query, run: impl FnOnce(&View<'_>) -> T) -> T {
         let allows = |permission: Permission<'_>| self.store.host.allows(caller, permission);
-        run(&View { state, parser: &self.store.parser, query, allows: &allows })
+        run(&View { state, parser: &self.store.parser, query, allows: &allows, visited: Visited::default() })
     }
 
     /// The long poll has a connection of its own, so that it never delays a request.

@@ -1,6 +1,7 @@
 //! The state as one request sees it, with the authorization rules and the lookups that reads and writes share.
 
 use crate::Permission;
+use crate::access::Visited;
 use crate::error::{Code, Error, Result};
 use crate::json::{self, Json, string};
 use crate::parser::Parser;
@@ -16,6 +17,7 @@ pub(crate) struct View<'a> {
     pub(crate) parser: &'a Parser,
     pub(crate) query: &'a Query,
     pub(crate) allows: &'a dyn Fn(Permission<'_>) -> bool,
+    pub(crate) visited: Visited,
 }
 
 /// What a request does to a subject.

@@ -1,6 +1,10 @@
 //! Access through references. Each user may describe and write only the topic of the same name.
 
 use super::*;
+use crate::access::Visited;
+use crate::request::Request;
+use crate::view::View;
+use std::cell::Cell;
 
 /// A schema that references these subjects' versions.
 fn referrer(name: &str, targets: &[(&str, i32)]) -> Value {
@@ -129,4 +133,32 @@ fn an_id_and_an_alias_name_no_subject_that_the_caller_may_not_read() {
             ("GET /schemas?aliases=true&subjectPrefix=mine-key", NONE, Ok(json!([]))),
         ],
     );
+}
+
+#[test]
+fn a_request_checks_each_referrer_once() {
+    let node = shop();
+    let (replica, request) = (node.store.snapshot(), Request::parse("GET", "/subjects", b"").unwrap());
+    for (topic, expected) in [("stranger", vec![]), ("orders", vec![1, 3, 4]), ("secret", vec![1, 3, 5])] {
+        let checks = Cell::new(0);
+        let allows = |permission: Permission<'_>| {
+            checks.set(checks.get() + 1);
+            matches!(permission, Permission::DescribeTopic(it) if it == topic)
+        };
+        let (state, parser) = (&replica.state, &node.store.parser);
+        let view = View { state, parser, query: &request.query, allows: &allows, visited: Visited::default() };
+        let readable = Vec::from_iter((1..=5).filter(|id| view.may_read_version(&state.with_id(*id)[0])));
+        assert_eq!((readable, checks.get()), (expected, 5), "{topic}");
+    }
+}
+
+#[test]
+fn the_thread_of_the_port_searches_no_referrers() {
+    let node = shop();
+    let caller = Caller { principal: "orders".to_owned(), peer: [127, 0, 0, 1].into() };
+    for (path, is_inline) in [("/schemas/ids/4", true), ("/schemas/ids/1", false)] {
+        let (replica, request) = (node.store.snapshot(), Request::parse("GET", path, b"").unwrap());
+        assert!(node.known_schema(&replica.state, &caller, &request).is_some(), "{path}");
+        assert_eq!(node.known_schema_inline(&replica.state, &caller, &request).is_some(), is_inline, "{path}");
+    }
 }

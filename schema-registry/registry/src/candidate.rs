@@ -99,7 +99,10 @@ impl<'a> Candidate<'a> {
     /// The one of `versions` that has this schema: of those whose spelling is the closest, the newest.
     pub(crate) fn find<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
         // An exact match needs no parsing.
-        let is_exact = |it: &&Version| it.content.text == self.content.text || it.content.text == self.submitted;
+        let is_as_submitted = !self.skips_entries() || self.parsed.schema.shifted_messages().is_empty();
+        let is_exact = |it: &&Version| {
+            it.content.text == self.content.text || (is_as_submitted && it.content.text == self.submitted)
+        };
         let exact = self.similar(versions).filter(|it| self.has_references_of(&it.content)).find(is_exact);
         if exact.is_some() {
             return exact;
@@ -120,6 +123,9 @@ impl<'a> Candidate<'a> {
     /// that another registry has served for it.
     ///
     /// A registration must not do so, or those options could never be removed.
+    ///
+    /// As a last resort, a descriptor finds its source even if nested messages have other indexes there. Those of top-level
+    /// messages, which most records have, are right. A registration adds a version instead.
     pub(crate) fn look_up<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
         let is_lossy_reprint = |version: &&Version| {
             let Some(text) = &version.lossy_text else { return false };
@@ -127,7 +133,17 @@ impl<'a> Candidate<'a> {
             let lossy = self.view.parser.parse(self.view.state, version.context(), &content, Strictness::Stored);
             lossy.is_ok_and(|it| it.schema.is_equivalent(&self.parsed.schema) && self.has_indexes_of(&it))
         };
-        self.find(versions).or_else(|| self.similar(versions).find(is_lossy_reprint)).or_else(|| {
+        let found = self.find(versions).or_else(|| self.similar(versions).find(is_lossy_reprint));
+        if self.is_descriptor() {
+            return found.or_else(|| {
+                self.similar(versions).find(|it| {
+                    self.view.parser.stored(self.view.state, it).is_ok_and(|it| {
+                        self.parsed.schema.is_equivalent(&it.schema) || it.normalized() == self.parsed.normalized()
+                    })
+                })
+            });
+        }
+        found.or_else(|| {
             let is_source = self.view.parser.with_permit(|| self.parsed.schema.source_test(&self.submitted))?;
             self.similar(versions).find(|it| {
                 let stored = self.view.parser.stored(self.view.state, it);
@@ -171,6 +187,15 @@ impl<'a> Candidate<'a> {
 
     fn compare(&self, version: &Version) -> Option<Match> {
         let stored = self.view.parser.stored(self.view.state, version).ok()?;
+        // What 0.4 stored must still be found by the producers that it gave the id to.
+        let is_exempt = self.is_descriptor() && version.fingerprint.is_none();
+        // Under `normalize`, a client that counts entries all the same is also right for a schema that has them.
+        let counts_alike =
+            !self.skips_entries() && self.parsed.schema.shifted_messages() == stored.schema.shifted_messages();
+        if !(is_exempt || counts_alike || self.has_indexes_of(&stored)) {
+            return None;
+        }
+
         if stored.canonical == self.parsed.canonical && self.has_references_of(&version.content) {
             return Some(Match::Layout);
         }
@@ -179,14 +204,23 @@ impl<'a> Candidate<'a> {
             return Some(Match::Meaning);
         }
 
-        // A Base64 descriptor has lost the spelling of its source, and another registry prints in its own way.
-        let is_descriptor = self.content.format == "PROTOBUF" && !self.submitted.contains([' ', ';', '{']);
         // Karapace stores a JSON Schema with sorted keys, which is also one of our canonical forms.
         let is_sorted = self.content.format == "JSON" && stored.canonical == *stored.normalized();
+        // Another registry prints in its own way.
         let is_foreign = is_sorted || (stored.canonical != version.content.text && version.fingerprint.is_none());
         let is_lenient =
-            (self.is_normalized || is_descriptor || is_foreign) && self.has_references_of(&version.content);
+            (self.is_normalized || self.is_descriptor() || is_foreign) && self.has_references_of(&version.content);
         (is_lenient && (is_equivalent || stored.normalized() == self.parsed.normalized())).then_some(Match::Normalized)
+    }
+
+    /// A Base64 descriptor has lost the spelling of its source.
+    fn is_descriptor(&self) -> bool {
+        self.content.format == "PROTOBUF" && !self.submitted.contains([' ', ';', '{'])
+    }
+
+    /// Whether the client's message indexes leave out map entries. Java's do if it asks for `normalize` itself. Python's never do.
+    fn skips_entries(&self) -> bool {
+        self.view.query.flag("normalize") && !self.is_descriptor()
     }
 
     /// Whether the message indexes in the client's records are right for the stored schema. Under `normalize`, Java computes them
@@ -317,5 +351,7 @@ pub(crate) fn verbatim<'a>(view: &View<'a>, subject: &str, content: &Content) ->
         *format == newest.content.format && *text == newest.content.text && *references == newest.content.references;
     // A caller that may read the version may read its references.
     let is_readable = references.is_empty() || view.may_read(subject);
-    (is_same && is_readable && !newest.is_deleted && view.shows(newest)).then_some(newest)
+    // See `Candidate::skips_entries`.
+    let may_shift = view.query.flag("normalize") && format == "PROTOBUF" && text.contains("map_entry");
+    (is_same && is_readable && !may_shift && !newest.is_deleted && view.shows(newest)).then_some(newest)
 }

@@ -71,7 +71,8 @@ fn every_reprint_is_found_and_no_other_schema() {
             let body = body(&file, client);
             assert_eq!(id_of(&node, "POST /subjects/s", &body), expected, "seed {seed}, {client:?}: {body}");
             assert_eq!(id_of(&node, "POST /subjects/s?normalize=true", &body), id, "seed {seed}, {client:?}");
-            if client != Client::JavaClass {
+            let is_descriptor = matches!(client, Client::Python | Client::JavaScript);
+            if client != Client::JavaClass && !(is_shifted && is_descriptor) {
                 assert_eq!(id_of(&node, "POST /subjects/s/versions", &body), id, "seed {seed}, {client:?}");
             }
         }
@@ -81,8 +82,36 @@ fn every_reprint_is_found_and_no_other_schema() {
             let line = if random.one_in(2) { "POST /subjects/s" } else { "POST /subjects/s?normalize=true" };
             assert_eq!(id_of(&node, line, &body(&other, client)), None, "seed {seed}, change {change}, {client:?}");
         }
+
+        // A descriptor's index counts entries too, so it gets a version in which that is right.
+        let descriptor = body(&file, Client::Python);
+        let registered = id_of(&node, "POST /subjects/s/versions", &descriptor);
+        assert_eq!(registered != id, is_shifted, "seed {seed}");
+        assert_eq!(id_of(&node, "POST /subjects/s", &descriptor), registered, "seed {seed}");
     }
     assert!(shifted > 2 && unshifted > 2, "{shifted} {unshifted}");
+}
+
+#[test]
+fn java_gets_no_id_under_which_its_index_names_another_message() {
+    let source = "message M { map<string, bool> m = 1; message N {} }";
+    let entry = "message MEntry { option map_entry = true; optional string key = 1; optional bool value = 2; }";
+    let class = proto(&format!("message M {{ repeated .M.MEntry m = 1; {entry} message N {{}} }}"));
+
+    let cluster = Cluster::default();
+    let key = json!({ "keytype": "SCHEMA", "subject": "foreign", "version": 1, "magic": 1 });
+    cluster.world().produce(&key.to_string(), Some(&with(proto(source), "id", json!(1)).to_string()));
+    cluster.world().access.is_marked = true;
+    let node = cluster.node();
+    assert_eq!(id_of(&node, "POST /subjects/foreign", &class), None);
+    assert_eq!(id_of(&node, "POST /subjects/foreign?normalize=true", &class), Some(1));
+
+    let counted = id_of(&node, "POST /subjects/s/versions", &class);
+    assert_eq!(id_of(&node, "POST /subjects/s?normalize=true", &class), None);
+    // The client does not know of this setting, and still counts the entry.
+    check(&node, &[("PUT /config/s", json!({ "normalize": true }), Ok(json!({})))]);
+    assert_eq!(id_of(&node, "POST /subjects/s", &class), counted);
+    assert_ne!(id_of(&node, "POST /subjects/s/versions?normalize=true", &class), counted);
 }
 
 #[test]

@@ -54,7 +54,7 @@ def shop():
         payloads = [b"\xfe" + b"\xff" * 8 + b"\x01\x08Oslo", b"\x02\x08Rome", b"\x02\x08Rome!"]
         produce(broker.address, "orders", [*(framed(order, it) for it in payloads), framed(9999, b"\x02")])
         produce(broker.address, "invoices", [framed(invoice, b"\0\x0a\x03\x08\x96\x01")])
-        broker.order_id = order
+        broker.order_id, broker.registry_url = order, f"http://{listener}"
         yield broker
 
 
@@ -108,6 +108,15 @@ def test_a_subject_shows_its_metadata_and_rules(console):
     expect(console.open("subject?name=invoices-value").says(HOSTILE).says("PII").column("Rules", 6)).to_have_text(["message.total.cents > 0"])
     expect(console.main.locator(".token-keyword")).to_have_text(["syntax", "import", "message"])
     assert "hunter2" not in console.main.inner_text()
+
+
+def test_inherit_clears_only_one_setting(console):
+    url = f"{console.broker.registry_url}/config/money"
+    assert http(url, "PUT", {"compatibility": "FULL", "compatibilityGroup": "major"}, content_type="application/json").status == 200
+    console.open("subject?name=money", token=True).says("compatibility FULL")
+    console.press("Set compatibility").set(Compatibility="Inherit").press("Save").says("compatibility BACKWARD")
+    assert json.loads(http(url).text) == {"compatibilityLevel": "BACKWARD", "compatibilityGroup": "major"}
+    assert http(url, "DELETE").status == 200
 
 
 def test_a_subject_is_created_checked_evolved_and_deleted(console):

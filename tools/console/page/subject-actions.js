@@ -21,8 +21,7 @@ const POLICIES = { STRICT: "Adding a property to an open object is incompatible.
 
 /** A `name` of null means the global setting. @param {string | null} name @param {string | null} current */
 export function setCompatibility(name, current) {
-  const inherit = "Deletes the subject's whole config, including any alias, policy and default metadata or rules. The global config then applies.";
-  return configure(name, "compatibility", "Compatibility", current, name == null ? LEVELS : { ...LEVELS, "": inherit });
+  return configure(name, "compatibility", "Compatibility", current, name == null ? LEVELS : { ...LEVELS, "": "The global level applies." });
 }
 
 /** @param {string | null} name @param {string | null} current */

@@ -60,7 +60,7 @@ interface Writes {
   "register-schema": [Submission, Registered];
   "delete-subject": [{ name: string; permanent: boolean }, Empty];
   "delete-version": [{ name: string; version: number; permanent: boolean }, Empty];
-  /** An empty `to` deletes the config or the mode. */
+  /** An empty `to` clears that setting. */
   "configure-subject": [{ name: string; setting: string; to: string }, Empty];
   "configure-registry": [{ setting: string; to: string }, Empty];
   "create-acl": [Acl, Empty];

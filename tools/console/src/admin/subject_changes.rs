@@ -81,7 +81,7 @@ fn delete(registry: &Client, path: &str, body: &Value) -> Result<Value, Failure>
     Ok(json!({}))
 }
 
-/// `scope` is `/SUBJECT`, or empty for the global setting. With an empty `to`, the scope's config or mode is deleted.
+/// `scope` is `/SUBJECT`, or empty for the global setting. With an empty `to`, only that setting is cleared.
 fn configure(registry: &Client, scope: &str, body: &Value) -> Result<Value, Failure> {
     let setting = body["setting"].as_str().unwrap_or_default();
     let path = match setting {
@@ -89,14 +89,10 @@ fn configure(registry: &Client, scope: &str, body: &Value) -> Result<Value, Fail
         "mode" => format!("/mode{scope}"),
         _ => return Err(Failure::usage("setting: expected compatibility, compatibilityPolicy or mode")),
     };
-    let result = match body["to"].as_str().ok_or_else(|| Failure::usage("to is required"))? {
-        "" => match registry.call("DELETE", &path, None) {
-            Err(error) if error.is_not_found() => Ok(Value::Null),
-            result => result,
-        },
-        value => registry.call("PUT", &path, Some(&json!({ setting: value }))),
-    };
-    result.map(|_| json!({})).map_err(failure)
+    let to = body["to"].as_str().ok_or_else(|| Failure::usage("to is required"))?;
+    let value = if to.is_empty() { Value::Null } else { json!(to) };
+    registry.call("PUT", &path, Some(&json!({ setting: value }))).map_err(failure)?;
+    Ok(json!({}))
 }
 
 fn parse_definition(body: &Value) -> Result<Definition, Failure> {

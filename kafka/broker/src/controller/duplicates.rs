@@ -7,7 +7,7 @@
 //!
 //! The [metadata](protocol::duplicate) keeps the duplicate's incarnation id. The duplicate's log directories store that
 //! id too, so the duplicate is recognized after a restart, even if its directories are a copy of the broker's. A
-//! duplicate of a controller-only node is found [by its fetches](super::incumbents), and kept in the same list.
+//! duplicate of a controller-only node is found [by its fetches](super::duplicate_fetchers), and kept in the same list.
 
 use super::history::History;
 use super::plan::{Plan, Rejection};

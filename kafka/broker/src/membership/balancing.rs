@@ -1,6 +1,6 @@
 //! Connects the active controller's [balancer](crate::controller::balancer) to the quorum and to the brokers.
 
-use super::ClusterManager;
+use super::ClusterMember;
 use crate::cluster::context::Context;
 use crate::cluster::links::{Call, Channel};
 use crate::controller::Controller;
@@ -11,7 +11,7 @@ use crate::settings::ClusterSettings;
 use protocol::messages::DescribeLogDirsRequest;
 use raft::Address;
 
-impl ClusterManager {
+impl ClusterMember {
     /// Runs the balancer, and sends its DescribeLogDirs requests. Returns whether the controller or the quorum may have
     /// new output.
     pub(crate) fn balance(

@@ -1,6 +1,6 @@
 //! Piggybacks the [clock comparison](crate::cluster::clock) on broker heartbeats.
 
-use super::{ClusterManager, Context};
+use super::{ClusterMember, Context};
 use crate::Chunk;
 use crate::cluster::links::{Call, Outcome};
 use crate::controller::Controller;
@@ -10,7 +10,7 @@ use crate::metadata::clock::ClockHealth;
 use protocol::messages::BrokerHeartbeatResponse;
 use protocol::{ErrorCode, Writer};
 
-impl ClusterManager {
+impl ClusterMember {
     /// Evaluates this node's clock. It takes the system's wall-clock time, because the time in `cx` may be the
     /// cluster's.
     pub(crate) fn check_clock(

@@ -3,7 +3,7 @@
 //! A broker never acts on an image from before its registration, because the partition leaderships in such an image
 //! were given to the broker's previous process.
 
-use super::{ClusterManager, Context, MembershipCall};
+use super::{ClusterMember, Context, MembershipCall};
 use crate::cluster::health::NodeHealth;
 use crate::cluster::lifecycle::check_levels;
 use crate::cluster::links::Channel;
@@ -26,7 +26,7 @@ const CONTROLLER_REGISTRATION_RETRY_MS: u64 = 1_000;
 /// The interval between warnings that there is no active controller.
 const WARN_INTERVAL_MS: u64 = 60_000;
 
-impl ClusterManager {
+impl ClusterMember {
     /// Registers and sends heartbeats. Leaves the quorum once a controlled shutdown is complete.
     pub(crate) fn drive_lifecycle(
         &mut self,

@@ -63,10 +63,10 @@ pub(crate) enum MembershipEvent {
     Respond(Origin, Header, raft::Reply),
     Disk(raft::DiskOp),
     /// The metadata log is committed up to this offset. If this node is the active controller, pass the offset to
-    /// [`ClusterManager::on_committed`].
+    /// [`ClusterMember::on_committed`].
     Committed(Offset),
     /// The quorum's leader or epoch has changed. Replace this node's controller, if any, with the result of
-    /// [`ClusterManager::leader_changed`].
+    /// [`ClusterMember::leader_changed`].
     Leader(LeaderAndEpoch),
     /// The controlled shutdown has moved away every leadership that it could, and the node may stop.
     Stopped,
@@ -76,10 +76,10 @@ pub(crate) enum MembershipEvent {
 
 /// A node's part in the cluster: Kafka's `KafkaRaftManager` and `BrokerLifecycleManager` in one state machine.
 ///
-/// After each input or command, call [`ClusterManager::poll_event`] until it returns
+/// After each input or command, call [`ClusterMember::poll_event`] until it returns
 /// `None`.
 #[derive(Debug)]
-pub(crate) struct ClusterManager {
+pub(crate) struct ClusterMember {
     replica: MetadataReplica,
     lifecycle: BrokerLifecycle,
     /// Detects full, failed and hanging log directories with a periodic test write, the disk *probe*.
@@ -125,7 +125,7 @@ pub(crate) struct ClusterManager {
     sender_checks: sender_checks::SenderChecks,
 }
 
-impl ClusterManager {
+impl ClusterMember {
     pub(crate) fn new(
         now: Now,
         settings: &Arc<BrokerSettings>,
@@ -133,8 +133,8 @@ impl ClusterManager {
         on_disk: FoundMetadata,
         decoded_snapshot: Option<Replay>,
         log_before_corruption: (OffsetAndEpoch, i16),
-    ) -> Result<ClusterManager, String> {
-        Ok(ClusterManager {
+    ) -> Result<ClusterMember, String> {
+        Ok(ClusterMember {
             replica: MetadataReplica::new(
                 now,
                 settings,
@@ -202,7 +202,7 @@ impl ClusterManager {
             ClusterInput::MetadataFilesLost => self.replica.force_snapshot(),
             ClusterInput::MetadataDiskFull => self.is_log_full = true,
             ClusterInput::Leave => self.lifecycle.begin_controlled_shutdown(now.mono_ms),
-            _ => unreachable!("`ClusterManager` does not handle this input"),
+            _ => unreachable!("`ClusterMember` does not handle this input"),
         }
     }
 

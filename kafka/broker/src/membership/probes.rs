@@ -2,7 +2,7 @@
 //! test write to a log directory. A network probe is an ApiVersions request to a
 //! [neighbour](crate::cluster::neighbours), which is a broker with an adjacent id.
 
-use super::{ClusterManager, Context, MembershipCall};
+use super::{ClusterMember, Context, MembershipCall};
 use crate::cluster::health::{DirHealth, NodeHealth, Probed};
 use crate::cluster::links::{Call, Channel};
 use crate::cluster::neighbours::{CLIENT_SOFTWARE_NAME, Peer};
@@ -16,7 +16,7 @@ use protocol::messages::ApiVersionsRequest;
 /// With this much free space, the metadata log no longer counts as full.
 const LOG_SPACE_BYTES: u64 = 1 << 20;
 
-impl ClusterManager {
+impl ClusterMember {
     /// The next log directory to probe.
     pub(crate) fn poll_dir_probe(&mut self, timer: &mut Timer) -> Option<DirId> {
         self.watchdog.poll(timer).inspect(|dir| self.lifecycle.probe_files.begin(*dir, self.lifecycle.epoch))

@@ -16,11 +16,11 @@
 //!   surviving controller.
 
 use super::sender_checks::COMMITTED_METADATA_CONFLICT;
-use super::{ClusterManager, Context, MembershipCall, MembershipEvent};
+use super::{ClusterMember, Context, MembershipCall, MembershipEvent};
 use crate::Chunk;
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, CallError, Channel, Outcome};
-use crate::controller::incumbents::FetchersByNodeId;
+use crate::controller::duplicate_fetchers::FetchersByNodeId;
 use crate::controller::sessions::Sessions;
 use crate::controller::{ChangeTicket, Controller};
 use crate::cores::Endpoint;
@@ -34,7 +34,7 @@ use protocol::{ApiKey, ErrorCode, VersionRange};
 use raft::{AlarmKind, LeaderAndEpoch, Quorum, ReplyTo};
 use std::sync::Arc;
 
-impl ClusterManager {
+impl ClusterMember {
     pub(crate) fn handle_request(
         &mut self,
         cx: &mut Context<'_>,

@@ -5,7 +5,7 @@
 //! candidate until it has [the newest log](crate::cluster::newest_log). A node with a newer log that appears later is
 //! rejected, because the quorum's ordinary response would make that node truncate its log.
 
-use super::ClusterManager;
+use super::ClusterMember;
 use super::recovery_upload::{NEWER_METADATA_REJECTED, NEWER_METADATA_WANTED};
 use crate::Chunk;
 use crate::cluster::newest_log::{MetadataChunk, Received, Search};
@@ -42,7 +42,7 @@ pub(super) struct Recovering {
     warned: (Vec<i32>, u64),
 }
 
-impl ClusterManager {
+impl ClusterMember {
     /// Resumes the recovery that was in the log at startup, if any.
     pub(crate) fn resume_recovery(&mut self, now: Now) {
         let Some(image) = self.replica.image_with_recovery.take() else { return };

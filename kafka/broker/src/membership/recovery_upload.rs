@@ -2,7 +2,7 @@
 //! controller uploads that metadata. If the controller no longer accepts uploads, the node keeps its metadata and
 //! waits.
 
-use super::{ClusterManager, Context, MembershipCall};
+use super::{ClusterMember, Context, MembershipCall};
 use crate::Chunk;
 use crate::cluster::links::{Call, Channel, Outcome};
 use crate::cluster::newest_log::MetadataChunk;
@@ -43,7 +43,7 @@ struct Transfer {
     is_in_flight: bool,
 }
 
-impl ClusterManager {
+impl ClusterMember {
     /// Handles the top-level error of a Fetch response.
     pub(super) fn on_fetch_error(&mut self, now: Now, error: ErrorCode) {
         let (upload, end) = (&mut self.recovery_upload, self.replica.quorum.log_end());

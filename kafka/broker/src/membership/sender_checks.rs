@@ -14,11 +14,11 @@
 //! (*) That happens when a voter restarts with an empty disk and formats it. The check applies only if this node has
 //! the sender's cluster id, or no topics.
 
-use super::ClusterManager;
+use super::ClusterMember;
 use crate::Chunk;
 use crate::cluster::provenance::{INCARNATION_IDS_MAX, SenderInfo};
+use crate::controller::duplicate_fetchers::{Fetch, FetchersByNodeId};
 use crate::controller::duplicates::{self, RejectedRegistrations};
-use crate::controller::incumbents::{Fetch, FetchersByNodeId};
 use crate::controller::plan::Plan;
 use crate::io::Now;
 use crate::limits::CONTROLLER_WAIT_MS;
@@ -84,7 +84,7 @@ impl SenderChecks {
     }
 }
 
-impl ClusterManager {
+impl ClusterMember {
     /// The end of this node's log, as far as it is known to be committed.
     pub(crate) fn committed_end(&self) -> OffsetAndEpoch {
         let (quorum, stored) = (&self.replica.quorum, self.sender_checks.stored_committed);

@@ -14,7 +14,7 @@ use protocol::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarker
 use protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
-use protocol::{ErrorCode, VersionRange, decision_times};
+use protocol::{ErrorCode, VersionRange, prepare_times};
 use std::collections::HashMap;
 
 /// The first version of AddPartitionsToTxn that brokers send, and clients do not.
@@ -98,7 +98,7 @@ pub(crate) fn send_markers(cx: &mut Context<'_>, leader: i32, sent: Vec<MarkersW
     let call = Call {
         key: WriteTxnMarkersRequest::KEY,
         versions: WriteTxnMarkersRequest::VERSIONS,
-        encode: Box::new(move |writer, version| decision_times::encode(&request, &times, writer, version)),
+        encode: Box::new(move |writer, version| prepare_times::encode(&request, &times, writer, version)),
     };
     call_broker(cx, leader, Channel::Markers, call, TxnCall::Markers(sent));
 }

@@ -48,8 +48,8 @@ tags! {
 
     // Added to the encoded message.
 
-    /// When each marker's transaction was decided.
-    DECISION_TIMES = 7000 in WriteTxnMarkersRequest;
+    /// The time of each marker's PrepareCommit or PrepareAbort record.
+    PREPARE_TIMES = 7000 in WriteTxnMarkersRequest;
     /// The state of a broker's disks and links.
     DISK_REPORT = 7000 in BrokerHeartbeatRequest;
     /// A broker's clocks.

@@ -19,16 +19,16 @@ use crate::txn::limits::WRITE_WAIT_MS;
 use crate::txn::state::TRANSACTION_VERSION_2;
 use crate::{Broker, Storage};
 use protocol::batch::Marker;
-use protocol::decision_times;
 use protocol::messages::write_txn_markers::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult, WriteTxnMarkersResponse,
 };
+use protocol::prepare_times;
 use protocol::{ErrorCode, Uuid};
 use std::sync::Arc;
 
 /// Sends each marker to the shard that owns its partition.
 pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
-    let (body, times) = request.body(decision_times::decode)?;
+    let (body, times) = request.body(prepare_times::decode)?;
     let mut parts = SplitRequest::new();
     let markers = body.markers.iter().enumerate();
     for (position, marker, requested) in

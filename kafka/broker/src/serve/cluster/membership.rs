@@ -1,4 +1,4 @@
-//! Drives the node's [`ClusterManager`] on shard 0, and connects it with the controller and the other shards.
+//! Drives the node's [`ClusterMember`] on shard 0, and connects it with the controller and the other shards.
 
 use super::{Cluster, context};
 use crate::cluster::ClusterEffect;
@@ -7,7 +7,7 @@ use crate::controller::ChangeTicket;
 use crate::cores::Endpoint;
 use crate::io::Timer;
 use crate::log_dirs::DirId;
-use crate::membership::{ClusterManager, MembershipEvent, SenderVerdict};
+use crate::membership::{ClusterMember, MembershipEvent, SenderVerdict};
 use crate::metadata::MetadataImage;
 use crate::request::{Disconnect, Request};
 use crate::serve::host::Effect;
@@ -22,7 +22,7 @@ impl<C> Cluster<C> {
         Some(self.membership.as_ref()?.kraft_version(cluster))
     }
 
-    /// See [`ClusterManager::controllers`].
+    /// See [`ClusterMember::controllers`].
     pub(crate) fn controllers(&self, image: &MetadataImage, listener: &str) -> (i32, Vec<Endpoint>) {
         let membership = self.membership.as_ref();
         membership.map_or((-1, Vec::new()), |it| it.controllers(image, listener))
@@ -43,8 +43,7 @@ impl<S: Storage> Broker<S> {
         let on_disk = std::mem::take(&mut self.cluster.metadata_on_disk);
         let snapshot = self.cluster.decoded_snapshot.take().map(|it| *it);
         let log_before_corruption = self.cluster.log_before_corruption;
-        match ClusterManager::new(self.now, &self.settings, self.shard_count, on_disk, snapshot, log_before_corruption)
-        {
+        match ClusterMember::new(self.now, &self.settings, self.shard_count, on_disk, snapshot, log_before_corruption) {
             Ok(mut membership) => {
                 let (probe_contents, committed) = std::mem::take(&mut self.cluster.previous_run);
                 membership.adopt_previous_run(&probe_contents, committed);

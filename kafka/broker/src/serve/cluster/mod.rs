@@ -1,7 +1,7 @@
 //! Drives all of a shard's communication with other nodes. Inputs only record what happened. The resulting work is done
 //! once per iteration of the event loop, in [`Broker::drive_cluster`], so that one request covers many partitions.
 //!
-//! Shard 0 has the node's [`ClusterManager`] of the quorum, and the [`Forwards`] to the active controller. Every shard has
+//! Shard 0 has the node's [`ClusterMember`] of the quorum, and the [`Forwards`] to the active controller. Every shard has
 //! its replica [`Fetchers`], a periodic [`ReplicaCheck`], and a link to the other [`Region`].
 
 mod faults;
@@ -29,7 +29,7 @@ use crate::controller::balancer::Measurement;
 use crate::controller::producer_ids::Block;
 use crate::fetcher::{FetchCall, Fetchers};
 use crate::io::{LeaderEpoch, Timer};
-use crate::membership::{ClusterManager, MembershipCall};
+use crate::membership::{ClusterMember, MembershipCall};
 use crate::metadata::MetadataImage;
 use crate::metadata::replay::Replay;
 use crate::quota::Kind;
@@ -81,7 +81,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { ClusterManager(MembershipCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), FinalRestorePoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall) }
+purposes! { ClusterMember(MembershipCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), FinalRestorePoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall) }
 
 /// A shard's state for communicating with other nodes.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ pub(crate) struct Cluster<C> {
     /// The arguments of [`Broker::adopt_previous_run`], until [`Broker::start`].
     previous_run: (Vec<Vec<u8>>, raft::OffsetAndEpoch),
     /// On shard 0, after [`Broker::start`].
-    membership: Option<Box<ClusterManager>>,
+    membership: Option<Box<ClusterMember>>,
     forwards: Forwards<C>,
     /// Deletes the objects of deleted topics from object storage.
     remote_deletions: RemoteDeletions,
@@ -303,7 +303,7 @@ impl<S: Storage> Broker<S> {
     /// Passes a response, or the failure of a request, to the state machine that sent the request.
     fn handle_call_outcome(&mut self, purpose: Purpose, outcome: &Outcome<S::Chunk>, cluster: &ClusterSettings) {
         match purpose {
-            Purpose::ClusterManager(call) => {
+            Purpose::ClusterMember(call) => {
                 let Some(membership) = &mut self.cluster.membership else { return };
                 let is_quorum_call = matches!(call, MembershipCall::Quorum(..));
                 match membership.handle_response(self.now, call, outcome, cluster) {

@@ -1,4 +1,4 @@
-//! Ringlog's tagged field of WriteTxnMarkers: when each marker's transaction was decided.
+//! Ringlog's tagged field of WriteTxnMarkers: the time of each marker's PrepareCommit or PrepareAbort record.
 //!
 //! A commit marker takes that time as its timestamp. Under transaction protocol 1 nothing else ties it to its record in
 //! `__transaction_state`, which a region failover needs. Kafka and older releases skip the field.
@@ -7,7 +7,7 @@
 //! milliseconds i64 × markers
 //! ```
 
-use crate::internal::tags::DECISION_TIMES;
+use crate::internal::tags::PREPARE_TIMES;
 use crate::messages::WriteTxnMarkersRequest;
 use crate::writer::Sink;
 use crate::{DecodeError, EncodeError, Reader, Writer};
@@ -25,7 +25,7 @@ pub fn encode(
         return request.encode(writer, version);
     }
     writer.put(&before_tags(request, version)?);
-    [1, DECISION_TIMES, size_of_val(times) as u32].into_iter().for_each(|number| writer.varint(number));
+    [1, PREPARE_TIMES, size_of_val(times) as u32].into_iter().for_each(|number| writer.varint(number));
     times.iter().for_each(|ms| writer.i64(*ms));
     Ok(())
 }
@@ -43,10 +43,10 @@ pub fn decode<'a>(
         && before_tags(&request, version).is_ok_and(|bytes| again.take(bytes.len()).is_ok_and(|it| *it == bytes))
         && again
             .tags(|field, tag| {
-                while tag == DECISION_TIMES && field.remaining() > 0 {
+                while tag == PREPARE_TIMES && field.remaining() > 0 {
                     times.push(field.i64()?);
                 }
-                Ok(tag == DECISION_TIMES)
+                Ok(tag == PREPARE_TIMES)
             })
             .is_ok();
     Ok((request, if is_read { times } else { Vec::new() }))

@@ -83,7 +83,7 @@ mod tests {
 
     /// The duplicate that each fetch proves, given as process, offset and time. `OLD` is registered, and both have the whole log.
     fn proven<const N: usize>(
-        incumbents: &mut FetchersByNodeId,
+        fetchers: &mut FetchersByNodeId,
         voter: Uuid,
         fetches: [(Uuid, i64, u64); N],
     ) -> [Option<Uuid>; N] {
@@ -91,30 +91,30 @@ mod tests {
             let sender = Duplicate { broker_id: 2, incarnation_id: process, address: None };
             let is_voter = process == voter;
             let fetch = Fetch { sender, is_voter, registered: Some(OLD), offset, leader_end_offset: offset };
-            incumbents.handle_fetch(fetch, now_ms, 1_000).map(|it| it.incarnation_id)
+            fetchers.handle_fetch(fetch, now_ms, 1_000).map(|it| it.incarnation_id)
         })
     }
 
     #[test]
     fn a_newcomer_is_a_duplicate_once_the_incumbent_has_read_a_later_record() {
-        let incumbents = &mut FetchersByNodeId::default();
+        let fetchers = &mut FetchersByNodeId::default();
         let fetches = [(NEW, 10, 0), (OLD, 10, 500), (NEW, 11, 1_200), (OLD, 11, 1_300)];
-        assert_eq!(proven(incumbents, OLD, fetches), [None, None, None, Some(NEW)]);
-        assert!(incumbents.is_newcomer(2, NEW));
+        assert_eq!(proven(fetchers, OLD, fetches), [None, None, None, Some(NEW)]);
+        assert!(fetchers.is_newcomer(2, NEW));
     }
 
     #[test]
     fn a_voter_that_returns_is_never_the_duplicate() {
-        let incumbents = &mut FetchersByNodeId::default();
+        let fetchers = &mut FetchersByNodeId::default();
         let fetches = [(NEW, 10, 0), (OLD, 11, 100), (NEW, 11, 200), (OLD, 11, 300), (NEW, 12, 400)];
-        assert_eq!(proven(incumbents, NEW, fetches), [None, None, None, None, Some(OLD)]);
+        assert_eq!(proven(fetchers, NEW, fetches), [None, None, None, None, Some(OLD)]);
     }
 
     #[test]
     fn a_restart_is_no_duplicate_even_if_a_last_fetch_arrives_late() {
-        let incumbents = &mut FetchersByNodeId::default();
+        let fetchers = &mut FetchersByNodeId::default();
         let fetches = [(OLD, 10, 0), (NEW, 10, 100), (OLD, 10, 200), (NEW, 11, 300), (NEW, 12, 1_200)];
-        assert_eq!(proven(incumbents, OLD, fetches), [None; 5]);
-        assert!(!incumbents.is_newcomer(2, NEW));
+        assert_eq!(proven(fetchers, OLD, fetches), [None; 5]);
+        assert!(!fetchers.is_newcomer(2, NEW));
     }
 }

@@ -243,8 +243,9 @@ impl<'a> Candidate<'a> {
 
         let is_same = |known: &&Arc<Version>| {
             let (own, other) = (&*new.content, &*known.content);
-            let is_same_schema =
-                || storable.can_share(&other.text) && self.compare(known).is_some_and(|it| it <= Match::Meaning);
+            // A schema that 0.4 stored keeps its id under new subjects, whatever the spelling.
+            let can_share = || known.fingerprint.is_none() || storable.can_share(&other.text);
+            let is_same_schema = || can_share() && self.compare(known).is_some_and(|it| it <= Match::Meaning);
             own.format == other.format
                 && own.references == other.references
                 && (&own.metadata, &own.rule_set) == (&other.metadata, &other.rule_set)

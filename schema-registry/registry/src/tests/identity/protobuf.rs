@@ -129,13 +129,18 @@ fn the_stored_text_has_the_declarations_that_confluent_compares() {
         let registered = send(&node(), "POST /subjects/s/versions", &body(&file, Client::Python)).unwrap();
         assert_eq!(words(&registered["schema"]), words(&java["schema"]), "seed {seed}");
 
-        // Java's text stays, even if another subject has the source. Other clients share the source's id.
+        // Each client's text stays, even if another subject has the source. Only the same spelling shares an id.
         let node = node();
         let source = id_of(&node, "POST /subjects/source/versions", &body(&file, Client::Source));
         let registered = send(&node, "POST /subjects/java/versions", &java).unwrap();
         assert_eq!(registered["schema"], java["schema"], "seed {seed}");
         assert_eq!(id_of(&node, "POST /subjects/again/versions", &java), registered["id"].as_i64(), "seed {seed}");
-        assert_eq!(id_of(&node, "POST /subjects/copy/versions", &body(&file, Client::JavaText)), source, "seed {seed}");
+        assert_eq!(id_of(&node, "POST /subjects/copy/versions", &body(&file, Client::Source)), source, "seed {seed}");
+        for (subject, client) in [("text", Client::JavaText), ("descriptor", Client::Python)] {
+            let (path, request) = (format!("POST /subjects/{subject}/versions"), body(&file, client));
+            let alone = send(&self::node(), &path, &request).unwrap();
+            assert_eq!(words(&send(&node, &path, &request).unwrap()["schema"]), words(&alone["schema"]), "seed {seed}");
+        }
     }
 }
 

@@ -127,7 +127,7 @@ def test_a_subject_is_created_checked_evolved_and_deleted(console):
     def row():
         return console.main.get_by_role("row", name="carts-value").get_by_role("cell")
 
-    cart = 'syntax = "proto3"; import "money.proto"; message Cart { Money total = 1; }'
+    cart = 'syntax = "proto3";\nimport "money.proto";\nmessage Cart {\n  Money total = 1;\n}'
     console.open("subjects", token=True)
     follow("Create a subject").set(Subject="money", Type="Protobuf", Schema=cart).press("Check").says("Invalid schema")
     console.press("Add a reference").set(Reference_name="money.proto", Referenced_subject="money").press("Register").says("already exists")
@@ -135,7 +135,7 @@ def test_a_subject_is_created_checked_evolved_and_deleted(console):
 
     follow("New version").press("Register").says("version 1 already has this schema")
     console.set(Schema=cart.replace("Money total", "int32 total")).press("Check").says("The schema is incompatible").press("Register").says("Schema being registered is incompatible")
-    console.set(Schema=cart.replace("}", "string user = 2; }")).press("Register").says("From version 1 to 2: 1 line added, 0 lines removed")
+    console.set(Schema=cart.replace("}", "  string user = 2;\n}")).press("Register").says("From version 1 to 2: 1 line added, 0 lines removed")
     console.press("Set compatibility").set(Compatibility="FULL").press("Save").says("compatibility FULL")
     console.press("Set mode").set(Mode="READONLY").press("Save").says("mode READONLY")
     console.press("Delete version 2").press("Delete").says("read-only mode").press("Cancel")

@@ -79,15 +79,15 @@ def test_the_topic_has_javas_text_and_the_context(node):
 
 
 def test_a_schema_with_metadata_has_confluents_guid_and_that_of_the_previous_release(node):
-    node.api.register("orders-value", '"int"', metadata={"properties": {"owner": "shop"}})
-    confluents, previous = (hashlib.md5(b'"int"' + it).digest() for it in (b"\1ownershop", b'{"properties":{"owner":"shop"}}'))
+    node.api.register("orders-value", '"string"', metadata={"properties": {"owner": "shop"}})
+    confluents, previous = (hashlib.md5(b'"string"' + it).digest() for it in (b"\1ownershop", b'{"properties":{"owner":"shop"}}'))
     assert node.api.get("/subjects/orders-value/versions/1")["guid"] == str(uuid.UUID(bytes=confluents))
 
     make_topic(node, "orders", 1, VALIDATED)
     for guid in (confluents, previous):
-        written = {"value": b"\2", "headers": [("__value_schema_id", b"\1" + guid)]}
+        written = {"value": b"\x0eordered", "headers": [("__value_schema_id", b"\1" + guid)]}
         assert send(node.client, "orders", [written]) == []
-        assert deserialize(node.api.url, "AVRO", "orders", **written) == 1
+        assert deserialize(node.api.url, "AVRO", "orders", **written) == "ordered"
 
 
 def test_an_avro_schema_with_a_bad_default_needs_validation_off(node):

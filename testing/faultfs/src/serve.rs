@@ -5,9 +5,9 @@ use crate::rules::{Fault, OpKind, Rules, Strike};
 use crate::tree::{Tree, free_space_of};
 use crate::{errno, lock};
 use fuser::{
-    Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig, LockOwner,
-    OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen,
-    ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
+    LockOwner, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
@@ -16,7 +16,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 /// Disables kernel caching, because backing files change when a sync loses its data.
 const TTL: Duration = Duration::ZERO;
@@ -290,6 +290,8 @@ impl fuser::Filesystem for Served {
         // Older kernels have a lower limit and split writes further.
         let _ = config.set_max_write(WRITE_MAX);
         let _ = config.add_capabilities(InitFlags::FUSE_PARALLEL_DIROPS);
+        // With it, the kernel would turn an injected short write into EIO, and reorder the parts of a large one.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
         Ok(())
     }
 
@@ -308,25 +310,16 @@ impl fuser::Filesystem for Served {
         &self,
         _req: &Request,
         ino: INodeNo,
-        _mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<fuser::BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let answer = move |core: &Core, result: io::Result<()>| match result.and_then(|()| core.attr(ino.0)) {
             Ok(attr) => reply.attr(&TTL, &attr),
             Err(error) => reply.error(error.into()),
         };
-        match size {
+        match changes.size {
             Some(len) => self.run(OpKind::SetLen, &self.path(ino), move |core, strike| {
                 answer(core, core.set_len(ino.0, len, strike));
             }),
@@ -335,7 +328,17 @@ impl fuser::Filesystem for Served {
         }
     }
 
-    fn mkdir(&self, _req: &Request, parent: INodeNo, name: &OsStr, _mode: u32, _umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        _mode: Mode,
+        _umask: Mode,
+        _owner: Owner,
+        _contexts: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let path = self.0.child(parent, name);
         self.run(OpKind::MakeDir, &path.clone(), move |core, strike| entry(core.make_dir(&path, strike), reply));
     }
@@ -358,6 +361,7 @@ impl fuser::Filesystem for Served {
         newparent: INodeNo,
         newname: &OsStr,
         flags: RenameFlags,
+        _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         if !flags.is_empty() {
@@ -367,7 +371,7 @@ impl fuser::Filesystem for Served {
         self.run(OpKind::Rename, &from.clone(), move |core, strike| done(core.rename(&from, &to, strike), reply));
     }
 
-    fn open(&self, _req: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _req: &Request, ino: INodeNo, _flags: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
         self.run(OpKind::Open, &self.path(ino), move |core, strike| match core.open(ino.0, strike) {
             Ok(()) => reply.opened(FileHandle(ino.0), FopenFlags::FOPEN_DIRECT_IO),
             Err(error) => reply.error(error.into()),
@@ -379,13 +383,16 @@ impl fuser::Filesystem for Served {
         _req: &Request,
         parent: INodeNo,
         name: &OsStr,
-        _mode: u32,
-        _umask: u32,
-        flags: i32,
+        _mode: Mode,
+        _umask: Mode,
+        flags: OpenFlags,
+        _kill_suid_gid: bool,
+        _owner: Owner,
+        _contexts: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let path = self.0.child(parent, name);
-        self.run(OpKind::Create, &path.clone(), move |core, strike| match core.create(&path, flags, strike) {
+        self.run(OpKind::Create, &path.clone(), move |core, strike| match core.create(&path, flags.0, strike) {
             Ok(attr) => {
                 reply.created(&TTL, &attr, Generation(0), FileHandle(attr.ino.0), FopenFlags::FOPEN_DIRECT_IO);
             }
@@ -504,11 +511,11 @@ impl fuser::Filesystem for Served {
         _fh: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         self.run(OpKind::Allocate, &self.path(ino), move |core, strike| {
-            let allocate = || core.file(ino.0)?.allocate(offset, length, mode, &core.room);
+            let allocate = || core.file(ino.0)?.allocate(offset, length, mode.bits(), &core.room);
             done(fails(strike).and_then(|()| allocate()), reply);
         });
     }

@@ -231,7 +231,7 @@ impl<S: Storage> Partitions<S> {
         parts: impl IntoIterator<Item = RoutedRequest<S::Chunk>>,
     ) {
         // The partitions of a Fetch share its byte limits, so they are read together.
-        let mut fetches = SmallVec::<[_; 1]>::new();
+        let mut fetches = SmallVec::<_, 1>::new();
         for (slot, key, request) in parts {
             let reply_to = ReplyTo { shard, request_id, slot };
             match request {

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 /// A list that stores its first item inline. Most requests have one topic and one partition, and each separate
 /// allocation would be a cache miss by the time the disk responds.
-pub(crate) type InlineVec<T> = SmallVec<[T; 1]>;
+pub(crate) type InlineVec<T> = SmallVec<T, 1>;
 
 /// One topic of a request, as the request named it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub(crate) struct RequestedTopic {
     /// Zero if the request uses topic names.
     pub(crate) id: Uuid,
     /// The partition indexes. Each has one result slot.
-    pub(crate) partitions: SmallVec<[i32; 4]>,
+    pub(crate) partitions: SmallVec<i32, 4>,
 }
 
 /// The API of a pending request, with what its response needs besides the partitions' results.
@@ -226,7 +226,7 @@ impl<C: Chunk> PendingRequests<C> {
         match pending.topics.last_mut().filter(|last| last.id == topic_id && last.name == name) {
             Some(last) => last.partitions.push(partition.1),
             None => {
-                pending.topics.push(RequestedTopic { name, id: topic_id, partitions: smallvec::smallvec![partition.1] })
+                pending.topics.push(RequestedTopic { name, id: topic_id, partitions: SmallVec::from([partition.1]) })
             }
         }
 

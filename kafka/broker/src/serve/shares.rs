@@ -17,7 +17,7 @@ use crate::{Broker, Chunk, PartitionKey, ShardId, Storage};
 use protocol::flat_produce::TOPIC_IDS_SINCE;
 use protocol::messages::produce::{PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData};
 use protocol::{ApiKey, ErrorCode, Records, VersionRange, Writer};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 /// A message between the shards of a share consumer's connection, session and partitions.
 #[derive(Debug)]
@@ -131,7 +131,7 @@ impl<S: Storage> Broker<S> {
             Output::Create(name) => self.send_share(CONTROLLER, ShareMessage::CreateDeadLetterTopic(name)),
             Output::Read { ticket, source, ask: params } => self.send_to_shards(
                 ticket,
-                smallvec![(self.shard, dead_letters::SLOT, source, PartitionRequest::Fetch(params))],
+                SmallVec::from([(self.shard, dead_letters::SLOT, source, PartitionRequest::Fetch(params))]),
             ),
             Output::Write { ticket, target, leader, batch } if leader == self.settings.node_id => {
                 let params = ProduceParams {
@@ -145,7 +145,7 @@ impl<S: Storage> Broker<S> {
                 let owner = self.image.owner(target.topic, target.index, self.shard_count);
                 self.send_to_shards(
                     ticket,
-                    smallvec![(owner, dead_letters::SLOT, target, PartitionRequest::Produce(params))],
+                    SmallVec::from([(owner, dead_letters::SLOT, target, PartitionRequest::Produce(params))]),
                 );
             }
             Output::Write { ticket, target, leader, batch } => {

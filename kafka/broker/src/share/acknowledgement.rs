@@ -18,7 +18,7 @@ pub(super) enum AckType {
 
 /// Non-empty ranges of offsets, ascending and disjoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Acknowledgements(pub(super) SmallVec<[(Range<i64>, AckType); 1]>);
+pub(crate) struct Acknowledgements(pub(super) SmallVec<(Range<i64>, AckType), 1>);
 
 impl Acknowledgements {
     pub(super) fn is_empty(&self) -> bool {

@@ -33,7 +33,7 @@ pub(crate) struct DelayedFetch {
     /// The slots of a consumer's *absent* partitions, which are unknown or unauthorized, in ascending order.
     pub(super) absent_slots: Vec<usize>,
     /// The shards in whose purgatories this fetch may be waiting. They cancel it when it ends.
-    pub(crate) delaying_shards: SmallVec<[ShardId; 8]>,
+    pub(crate) delaying_shards: SmallVec<ShardId, 8>,
     /// The fetch no longer waits for new records, only for the reads that are in progress.
     pub(crate) is_expired: bool,
     /// How often the fetch of a legacy client may still be [retried](super::legacy) at later offsets.

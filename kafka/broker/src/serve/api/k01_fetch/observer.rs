@@ -6,7 +6,6 @@ use crate::Chunk;
 use crate::connections::sessions::{FairQueue, FetchPosition, TopicPartition};
 use crate::partition::request::FetchResult;
 use crate::replication::session::end_of_batches;
-use smallvec::smallvec;
 
 /// For the quiet queue: selects only the partitions whose whole backlog fits both the partition's and the response's
 /// size limit, smallest first. There is no exception for the first batch, which could occupy the stream for seconds.
@@ -23,7 +22,7 @@ pub(super) fn select_quiet<C: Chunk>(
     }));
     candidates.sort_unstable();
 
-    let mut records: SelectedRecords<C> = smallvec![Vec::new(); results.len()];
+    let mut records: SelectedRecords<C> = results.iter().map(|_| Vec::new()).collect();
     let mut total_bytes = 0;
     for (bytes, slot) in candidates {
         total_bytes += bytes;

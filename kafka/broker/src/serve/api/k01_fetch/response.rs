@@ -25,14 +25,14 @@ use smallvec::SmallVec;
 const STORAGE_ERROR_SINCE: i16 = 6;
 
 /// The chunks of records that are sent, for each slot.
-pub(super) type SelectedRecords<C> = SmallVec<[Vec<C>; 8]>;
+pub(super) type SelectedRecords<C> = SmallVec<Vec<C>, 8>;
 
 /// Responds with the results that the partitions have returned.
 pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, request: &PendingRequest<S::Chunk>, fetch: &DelayedFetch) {
     let (origin, header) = (request.origin, &request.header);
     let missing = FetchResult::failed(ErrorCode::UnknownServerError);
     let converted: Vec<FetchResult<S::Chunk>>;
-    let mut results: SmallVec<[&FetchResult<S::Chunk>; 8]> =
+    let mut results: SmallVec<&FetchResult<S::Chunk>, 8> =
         request.slots.iter().map(|slot| fetch_result(slot).unwrap_or(&missing)).collect();
 
     // Other connections may have used up the quota while this fetch was delayed.

@@ -7,7 +7,7 @@ use crate::partition::request::{FetchResult, PartitionRequest, PartitionResponse
 use crate::serve::pending_requests::SplitRequest;
 use crate::{Broker, Client, Storage};
 use protocol::{ApiKey, ErrorCode};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// Authorizes and locates each partition, in order. Consecutive partitions of one topic share its entry in the
 /// response. Records the absent partitions and the owning shards in `fetch`.
@@ -68,7 +68,7 @@ pub(super) fn by_partition<S: Storage>(
 /// partitions, so the limit soon goes to the partitions that have records. Each shard still returns a first batch of
 /// any size.
 fn divide_bytes_max<C>(split: &mut SplitRequest<C>, fetch: &DelayedFetch, shard_count: u16) {
-    let mut bytes_by_shard: SmallVec<[u64; 64]> = smallvec![0; usize::from(shard_count)];
+    let mut bytes_by_shard: SmallVec<u64, 64> = std::iter::repeat_n(0, usize::from(shard_count)).collect();
     let mut largest_bytes_max = 0;
     for (owner, params) in split.fetches() {
         largest_bytes_max = params.bytes_max.max(largest_bytes_max);

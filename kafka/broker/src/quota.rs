@@ -171,7 +171,7 @@ impl Allowance {
         let (cost_ns, now_ns) = ((amount * 1e9 / self.per_second) as i64, nanos(now_ms));
         let after = |used_ns: i64| used_ns.max(now_ns.saturating_sub(self.burst_ns)).saturating_add(cost_ns);
         let (Ok(before) | Err(before)) =
-            self.meter.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(after(it)));
+            self.meter.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |it| Some(after(it)));
         after(before).saturating_sub(now_ns).max(0).unsigned_abs() / 1_000_000
     }
 

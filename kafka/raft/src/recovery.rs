@@ -66,8 +66,8 @@ impl Recovery {
     #[must_use]
     pub fn with_log_end_before_loss(self, end: OffsetAndEpoch) -> Self {
         Recovery {
-            log_end_before_loss: Some(end)
-                .filter(|_| !marks::injected_bug!("quorum: forget what a damaged log had acknowledged")),
+            log_end_before_loss: (!marks::injected_bug!("quorum: forget what a damaged log had acknowledged"))
+                .then_some(end),
             ..self
         }
     }

@@ -15,6 +15,8 @@ mod compat;
 mod http;
 
 use aws_lc_rs::{constant_time, digest, hmac};
+// A dependency only for its features; see Cargo.toml.
+use regex as _;
 use std::fmt;
 
 pub use http::post_json;

@@ -108,7 +108,7 @@ impl FromStr for Fingerprint {
         if digits.len() != 2 * bytes.len() {
             return Err(());
         }
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in bytes.iter_mut().zip(digits.as_chunks::<2>().0) {
             let digit = |at: usize| char::from(pair[at]).to_digit(16).and_then(|value| u8::try_from(value).ok());
             *byte = digit(0).ok_or(())? << 4 | digit(1).ok_or(())?;
         }

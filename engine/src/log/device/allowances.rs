@@ -14,14 +14,14 @@ impl Pacer {
     /// Charges `bytes`, and returns the time that they take at this rate, after all that was charged before.
     pub(crate) fn charge(&self, now: Mono, bytes: u64, bytes_per_s: u64) -> std::ops::Range<Mono> {
         let end = |used_until: u64| used_until.max(now.0).saturating_add(cost_ns(bytes, bytes_per_s));
-        let (Ok(before) | Err(before)) = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |at| Some(end(at)));
+        let (Ok(before) | Err(before)) = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, |at| Some(end(at)));
         Mono(before.max(now.0))..Mono(end(before))
     }
 
     /// Takes back `bytes` that were charged and not used.
     pub(crate) fn refund(&self, bytes: u64, bytes_per_s: u64) {
         let refunded = |used_until: u64| Some(used_until.saturating_sub(cost_ns(bytes, bytes_per_s)));
-        let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, refunded);
+        let _ = self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, refunded);
     }
 
     /// Forgets what was charged.

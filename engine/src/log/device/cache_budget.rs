@@ -37,7 +37,7 @@ impl CacheBudget {
 
     pub(crate) fn try_borrow(&self, bytes: usize) -> bool {
         let add = |borrowed: usize| Some(borrowed + bytes).filter(|total| *total <= self.limit_bytes());
-        let result = self.borrowed_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let result = self.borrowed_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         if let (Ok(0) | Err(0), Some(host)) = (result, self.host.get()) {
             host.wake();
         }

@@ -26,7 +26,7 @@ pub(crate) async fn read_topic_id(
         if let Some(Ok(Some(seal))) = file_bytes.map(|file| TopicSeal::from_file(&file))
             && seal.partition == partition
         {
-            return Ok((Some(seal.uid), Some(seal).filter(|_| name == names::ORIGIN)));
+            return Ok((Some(seal.uid), (name == names::ORIGIN).then_some(seal)));
         }
     }
     Ok((read(io, &dir.join(names::PARTITION_METADATA)).await?.as_deref().and_then(id_of), None))

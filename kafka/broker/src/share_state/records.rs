@@ -80,7 +80,7 @@ pub(super) fn append(
     assert!(key_result.and(value_result).is_ok(), "the group id was checked on arrival");
 
     let (key, value) = writer.as_bytes().split_at(key_bytes);
-    batch.append(wall_ms, Some(key), Some(value).filter(|_| !matches!(record, Record::Tombstone)), header.as_slice());
+    batch.append(wall_ms, Some(key), (!matches!(record, Record::Tombstone)).then_some(value), header.as_slice());
     writer.len()
 }
 

@@ -11,13 +11,12 @@ const M: u32 = 0x5bd1_e995;
 pub(crate) fn murmur2(bytes: &[u8]) -> u32 {
     #[expect(clippy::cast_possible_truncation, reason = "a key of 4 GiB is no key: a batch holds less")]
     let mut hash = SEED ^ bytes.len() as u32;
-    let mut words = bytes.chunks_exact(4);
-    for word in &mut words {
-        let mut k = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(M);
+    let (words, rest) = bytes.as_chunks::<4>();
+    for word in words {
+        let mut k = u32::from_le_bytes(*word).wrapping_mul(M);
         k ^= k >> 24;
         hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         rest.iter().enumerate().for_each(|(at, &byte)| hash ^= u32::from(byte) << (8 * at));
         hash = hash.wrapping_mul(M);

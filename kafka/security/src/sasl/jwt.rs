@@ -182,7 +182,7 @@ impl Validator {
     pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
         let parts = || {
             let (signed, signature) = token.rsplit_once('.')?;
-            Some((signed, decode(signature)?, part(token, 0)?)).filter(|_| signed.matches('.').count() == 1)
+            (signed.matches('.').count() == 1).then_some((signed, decode(signature)?, part(token, 0)?))
         };
         let (signed, signature, header) = parts().ok_or(Invalid::Token("it is not a JSON Web Token"))?;
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);

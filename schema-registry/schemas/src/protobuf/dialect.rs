@@ -25,7 +25,7 @@ pub(super) fn arrange_map_entries(messages: &mut [DescriptorProto]) {
         let Some(options) = &mut message.options else { continue };
         options.uninterpreted_option.retain(|option| match (&option.name[..], option.identifier_value().parse()) {
             ([name], Ok(value)) if name.name_part == "map_entry" && !name.is_extension => {
-                options.map_entry = Some(true).filter(|_| value);
+                options.map_entry = value.then_some(true);
                 false
             }
             _ => true,

@@ -190,9 +190,9 @@ impl Surveyor {
             let folders = client::admin::log_dirs::read(&mut self.client, &[id], &[])?;
             found.hidden.extend(folders.iter().flat_map(|dir| &dir.replicas).map(|replica| replica.topic.clone()));
             found.folders.extend(
-                folders.into_iter().map(|dir| {
-                    (id, dir.path, Some(dir.usable_bytes.unwrap_or(i64::MAX)).filter(|_| dir.error.is_none()))
-                }),
+                folders
+                    .into_iter()
+                    .map(|dir| (id, dir.path, dir.error.is_none().then_some(dir.usable_bytes.unwrap_or(i64::MAX)))),
             );
         }
         let visible = self.client.metadata(Topics::All)?;

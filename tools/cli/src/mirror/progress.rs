@@ -62,7 +62,7 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn lag(&self) -> Option<i64> {
-        Some(self.source_end? - self.copy_end?).filter(|_| !self.has_diverged)
+        (!self.has_diverged).then_some(self.source_end? - self.copy_end?)
     }
 }
 

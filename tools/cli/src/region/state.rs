@@ -379,6 +379,6 @@ impl Copy {
     }
 
     fn known_end(&self) -> Option<i64> {
-        Some(self.end).filter(|_| !self.is_offline)
+        (!self.is_offline).then_some(self.end)
     }
 }

@@ -73,7 +73,7 @@ pub(super) fn times(
         let mut reader = Reader::new(bytes);
         Some((reader.i64().ok()?, base + i64::from(reader.i32().ok()?)))
     };
-    let entries: Vec<(i64, i64)> = bytes.chunks_exact(TIME_ENTRY).filter_map(entry).collect();
+    let entries: Vec<(i64, i64)> = bytes.as_chunks::<TIME_ENTRY>().0.iter().filter_map(|it| entry(it)).collect();
     if args.index_sanity_check {
         let (first, last) = (entries.first().copied().unwrap_or_default(), entries.last().copied());
         let wrong = match last {
@@ -118,7 +118,7 @@ pub(super) fn times(
 /// `.txnindex`.
 pub(super) fn transactions(path: &Path, out: &mut impl Write) -> io::Result<Option<String>> {
     let bytes = fs::read(path)?;
-    for entry in bytes.chunks_exact(TRANSACTION_ENTRY) {
+    for entry in bytes.as_chunks::<TRANSACTION_ENTRY>().0 {
         let mut reader = Reader::new(entry);
         let version = reader.i16().map_err(io::Error::other)?;
         let mut number = || reader.i64().map_err(io::Error::other);
@@ -185,7 +185,7 @@ fn offset_entries(bytes: &[u8], base: i64) -> Vec<Entry> {
         let offset = base + i64::from(reader.i32().ok()?);
         Some(Entry { offset, position: u64::try_from(reader.i32().ok()?).ok()? })
     };
-    bytes.chunks_exact(OFFSET_ENTRY).filter_map(entry).collect()
+    bytes.as_chunks::<OFFSET_ENTRY>().0.iter().filter_map(|it| entry(it)).collect()
 }
 
 /// Strips the space that Kafka preallocates after the last entry. It is zero-filled, so it decodes as the base offset.

@@ -388,7 +388,7 @@ async fn prepare(io: &Io, found: FoundLog, is_validated: bool) -> Result<Prepare
     super::tiered::check_log(io, &found.name.dir, log.start).await?;
     write_for_kafka(io, &mut log).await?;
     let leader_epoch = log.epochs.entries().last().map_or(-1, |(epoch, _)| *epoch);
-    let end = Some(log.end).filter(|_| !log.read_only);
+    let end = (!log.read_only).then_some(log.end);
     Ok(PreparedLog { start: log.start, end, first_dirty: log.first_dirty(), leader_epoch, found })
 }
 

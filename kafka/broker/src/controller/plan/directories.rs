@@ -76,7 +76,7 @@ impl<'a> RegisteredDirectories<'a> {
         let is_assigned = ![Uuid::ZERO, UNASSIGNED_DIRECTORY, LOST_DIRECTORY].contains(&directory);
         if is_assigned && !old.log_dirs.contains(&directory) {
             let is_outdated = self.is_outdated && self.directories.contains(&directory);
-            let kept = self.original_of(directory).or(Some(directory).filter(|_| !is_outdated));
+            let kept = self.original_of(directory).or((!is_outdated).then_some(directory));
             return self.resolve(directory).or(kept);
         }
 

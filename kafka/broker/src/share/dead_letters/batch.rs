@@ -70,7 +70,7 @@ impl Writer<'_> {
             for record in records.iter() {
                 let Ok(record) = record else { return self.append_through(batch.last_offset(), None) };
                 self.skip_below(record.offset);
-                self.append_through(record.offset, Some(&record).filter(|_| self.target.copies_records));
+                self.append_through(record.offset, self.target.copies_records.then_some(&record));
             }
             self.skip_below(batch.next_offset());
         } else {

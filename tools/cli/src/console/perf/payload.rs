@@ -55,11 +55,10 @@ pub(super) struct Random(u64);
 impl Random {
     /// Makes eight letters per step, because one per step would cost more than sending them.
     pub(super) fn fill_with_letters(&mut self, bytes: &mut [u8]) {
-        let mut words = bytes.chunks_exact_mut(8);
-        for word in &mut words {
-            word.copy_from_slice(&self.letters());
+        let (words, rest) = bytes.as_chunks_mut::<8>();
+        for word in words {
+            *word = self.letters();
         }
-        let rest = words.into_remainder();
         rest.copy_from_slice(&self.letters()[..rest.len()]);
     }
 

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::http::Http;
-use crate::subject::{context, referenced};
+use crate::subject::{context, has_same_name, referenced};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemas::limits::{DEPENDENCIES_MAX, REFERENCE_DEPTH_MAX, TOTAL_BYTES_MAX};
 use schemas::wire::{SchemaId, format_guid};
@@ -150,6 +150,22 @@ impl Client {
             VersionSelector::Number(number) => format!("/subjects/{}/versions/{number}?deleted=true", escape(subject)),
         };
         self.read("GET", &path, None, Version::from_json)
+    }
+
+    /// The subject that this one is an alias of. Every call under `/subjects` acts on that one instead, even a deletion.
+    pub fn alias_target(&self, subject: &str) -> Result<Option<String>, Error> {
+        let config = match self.call("GET", &format!("/config/{}", escape(subject)), None) {
+            Err(Error::Rejected { status: 404, .. }) => return Ok(None),
+            // Another registry may let a user delete a subject, but not read its config. A version names its real subject.
+            Err(Error::Rejected { status: 403, .. }) => {
+                let path = format!("/subjects/{}/versions/latest?deleted=true", escape(subject));
+                let actual = self.read("GET", &path, None, Version::from_json)?.subject;
+                return Ok((!has_same_name(&actual, subject)).then_some(actual));
+            }
+            result => result?,
+        };
+        let target = config["alias"].as_str().filter(|it| !it.is_empty()).map(|it| referenced(subject, it));
+        Ok(target.filter(|it| it.trim_start_matches(":.:") != subject.trim_start_matches(":.:")))
     }
 
     /// The schema with this id. Ids are unique only within a context: `subject` says where to look first.

@@ -13,6 +13,11 @@ pub fn referenced(referrer: &str, subject: &str) -> String {
     if context(subject).is_empty() { format!("{}{subject}", context(referrer)) } else { subject.to_owned() }
 }
 
+/// Whether two names are equal apart from their contexts, which a registry adds to or removes from a requested name.
+pub fn has_same_name(subject: &str, other: &str) -> bool {
+    subject[context(subject).len()..] == other[context(other).len()..]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

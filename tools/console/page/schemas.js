@@ -33,11 +33,11 @@ export function subject(signal, parameters) {
     const [old, now] = other && other.version > it.version ? [it, other] : [other, it];
     const policy = it.definition.schemaType === "JSON" && it.policy && `; policy ${it.policy}`;
     return [
-      it.name !== name && h("p", {}, "This name stands for ", link("subject", it.name), "."),
+      it.name !== name && h("p", {}, "This name stands for ", link("subject", it.name), ". Open that subject to change or delete it."),
       h("p", {}, `${FORMAT_NAMES[it.definition.schemaType]}; version ${it.version}; `, schemaLink(it.id, it.name),
         `; compatibility ${it.compatibility ?? "unknown"}`, policy, `; mode ${it.mode ?? "unknown"}`, it.topic && ["; topic ", link("topic", it.topic)], "."),
       it.deleted_versions.includes(it.version) && h("p", { class: "warn" }, `This ${it.versions.length ? "version" : "subject"} is soft-deleted. Its records can still be decoded.`),
-      it.read_only == null ? actions(it) : h("p", { class: "faint" }, it.read_only),
+      it.read_only == null ? it.name === name && actions(it) : h("p", { class: "faint" }, it.read_only),
       h("form", { submit }, field("Version", shown), field("Compare with", compared), h("button", { type: "submit" }, "Show")),
       old ? changes(old, now, `From version ${old.version} to ${now.version}`) : definition(it.definition),
       contract(it),

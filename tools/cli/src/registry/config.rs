@@ -53,7 +53,8 @@ pub(super) struct ConfigArgs {
     #[arg(long, value_name = "MODE")]
     mode: Option<String>,
     /// Change a setting; may be repeated. compatibilityPolicy is STRICT or LENIENT. normalize, validateNewSchemas,
-    /// validateFields and validateRules are true or false. alias, aliasForDeks and compatibilityGroup are text. defaultMetadata,
+    /// validateFields and validateRules are true or false. alias is another subject, which then gets all requests for this one.
+    /// aliasForDeks and compatibilityGroup are text. defaultMetadata,
     /// overrideMetadata, defaultRuleSet and overrideRuleSet are JSON objects.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_set)]
     set: Vec<Change>,

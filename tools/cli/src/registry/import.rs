@@ -94,6 +94,16 @@ pub(super) fn plan(source: &Registry, target: &Registry) -> Result<Vec<Step>, Fa
     for key in order.iter().rev() {
         if wanted[key].is_deleted && present.get(key).is_none_or(|it| !it.is_deleted) {
             let (subject, number) = key;
+            if let Some(other) = target.run(|client| client.alias_target(subject))? {
+                // If it is an alias at the source too, the version's real subject has a step of its own.
+                if !registry_client::subject::has_same_name(&wanted[key].version.subject, subject) {
+                    continue;
+                }
+                let (subject, other) = (escaped(subject), escaped(&other));
+                let message = format!("nothing was imported, because {subject} is an alias of {other} here");
+                let hint = format!("`ringlog schemas config {subject} --unset alias` removes the alias");
+                return Err(Failure::failed(message).hint(hint));
+            }
             let path = format!("/subjects/{}/versions/{number}", escape(subject));
             let summary = format!("soft-delete version {number} of {subject}");
             steps.push(Step { summary, method: "DELETE", path, body: None });

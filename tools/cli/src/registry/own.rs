@@ -144,7 +144,20 @@ pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -
         Action::Delete(args) => delete(registry, args, output, io),
         Action::Config(args) => config::run(registry, args, output, io),
         Action::Import(args) => import::run(registry, args, output, io),
+    }?;
+
+    let subject = match &args.action {
+        Action::List { subject } | Action::Get(GetArgs { subject, .. }) => subject.as_ref(),
+        Action::Register(definition) | Action::Check(CheckArgs { definition, .. }) => Some(&definition.subject),
+        _ => None,
+    };
+    // The command has succeeded, so a failure of this lookup is ignored.
+    if let Some(subject) = subject
+        && let Ok(Some(target)) = registry.client.alias_target(subject)
+    {
+        io.notice(format!("{} is an alias, so this applies to {}", escaped(subject), escaped(&target)));
     }
+    Ok(())
 }
 
 fn list(registry: &Registry, subject: Option<&str>, output: Output, io: &mut Io<'_>) -> Outcome {
@@ -258,6 +271,14 @@ fn delete(registry: &Registry, args: &DeleteArgs, output: Output, io: &mut Io<'_
         Some(number) => (format!("version {number} of {name}"), format!("/subjects/{segment}/versions/{number}")),
         None => (format!("all versions of {name}"), format!("/subjects/{segment}")),
     };
+    if let Some(target) = registry.run(|client| client.alias_target(&args.subject))? {
+        let target = escaped(&target);
+        return Err(Failure::failed(format!("{name} is an alias of {target}, so nothing was deleted"))
+            .hint(format!(
+                "`ringlog schemas config {name} --unset alias` removes the alias, and uncovers any versions of {name}"
+            ))
+            .hint(format!("to delete from {target}, name that subject")));
+    }
     if args.permanent && !args.yes {
         confirm(&what, io)?;
     }

@@ -90,6 +90,27 @@ fn a_permanent_deletion_needs_confirmation_and_follows_a_soft_one() {
 }
 
 #[test]
+fn nothing_is_deleted_through_an_alias() {
+    let configured = Fake::new([("GET /config/s", json!({"alias": "real"}))]);
+    let hidden = Fake::new([
+        ("GET /config/s", json!({"error_code": 40301})),
+        ("GET /subjects/s/versions/latest", json!({"subject": "real", "version": 1, "id": 1, "schema": "{}"})),
+    ]);
+    for fake in [configured, hidden] {
+        for options in [&[][..], &["--version", "1"][..], &["--permanent", "--yes"][..]] {
+            let failure = run(&fake, &[&["delete", "s"][..], options].concat()).0.unwrap_err();
+            assert!(failure.message.contains("s is an alias of real") && failure.hints[0].contains("--unset alias"));
+        }
+        assert!(fake.writes().is_empty());
+    }
+
+    for alias in ["", "s", ":.:s"] {
+        let fake = Fake::new([("GET /config/s", json!({"alias": alias})), ("DELETE /subjects/s", json!([1]))]);
+        run(&fake, &["delete", "s"]).0.unwrap();
+    }
+}
+
+#[test]
 fn subjects_are_listed_in_one_request_where_the_registry_can() {
     let version = |subject: &str| json!({"subject": subject, "version": 2, "id": 7, "schema": "{}"});
     let at_once = Fake::new([("GET /schemas", json!([version("b"), version("a")]))]);
@@ -193,4 +214,14 @@ fn an_import_resumes_and_refuses_an_id_with_another_meaning() {
     assert_eq!(plan(":.eu:b", 4, "{}").unwrap(), 1);
     assert!(plan("b", 4, "{}").unwrap_err().message.contains("id 4 is a schema of a there"));
     assert!(plan("a", 5, "{}").unwrap_err().message.contains("has id 4 there, and id 5 here"));
+}
+
+#[test]
+fn an_import_deletes_nothing_through_an_alias() {
+    let (source, target) = (holding(&[("a", 4, json!({}))]), holding(&[]));
+    source.set("GET /subjects/a/versions?deleted=true", json!([1]));
+    source.set("GET /subjects/a/versions", json!([]));
+    target.set("GET /config/a", json!({"alias": "real"}));
+    let planned = import::plan(&source.registry(), &target.registry()).map(|steps| steps.len());
+    assert!(planned.unwrap_err().message.contains("a is an alias of real"));
 }

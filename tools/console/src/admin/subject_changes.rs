@@ -56,10 +56,10 @@ pub(super) fn apply(
             }
             register(&registry, name, &parse_definition(body)?, &versions).map_err(failure)
         }
-        "delete-subject" => delete(&registry, &format!("/subjects/{}", escape(name)), body),
+        "delete-subject" => delete(&registry, name, "", body),
         "delete-version" => {
             let version = body["version"].as_u64().ok_or_else(|| Failure::usage("version: expected a number"))?;
-            delete(&registry, &format!("/subjects/{}/versions/{version}", escape(name)), body)
+            delete(&registry, name, &format!("/versions/{version}"), body)
         }
         "configure-subject" => configure(&registry, &format!("/{}", escape(name)), body),
         _ => Err(Failure::not_found("there is no such route")),
@@ -74,8 +74,14 @@ fn register(registry: &Client, name: &str, definition: &Definition, versions: &[
     Ok(json!({ "version": version, "new": !versions.iter().any(|it| i64::from(*it) == version) }))
 }
 
-/// The registry deletes permanently only what is already soft-deleted.
-fn delete(registry: &Client, path: &str, body: &Value) -> Result<Value, Failure> {
+/// The registry deletes permanently only what is already soft-deleted. `suffix` selects a version, or is empty.
+fn delete(registry: &Client, name: &str, suffix: &str, body: &Value) -> Result<Value, Failure> {
+    if let Some(target) = registry.alias_target(name).map_err(failure)? {
+        return Err(Failure::failed(format!("`{name}` is an alias of `{target}`, so nothing was deleted"))
+            .hint(format!("`ringlog schemas config {name} --unset alias` removes the alias"))
+            .hint(format!("to delete from `{target}`, open that subject")));
+    }
+    let path = format!("/subjects/{}{suffix}", escape(name));
     let is_permanent = body["permanent"].as_bool().unwrap_or(false);
     registry.call("DELETE", &format!("{path}?permanent={is_permanent}"), None).map_err(failure)?;
     Ok(json!({}))
@@ -101,4 +107,28 @@ fn parse_definition(body: &Value) -> Result<Definition, Failure> {
             "expected a schema, its type (AVRO, PROTOBUF or JSON), and references with name, subject and version",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use registry_client::Transport;
+
+    /// Every subject is an alias of `real`.
+    struct Aliases;
+
+    impl Transport for Aliases {
+        fn send(&self, method: &str, _: &str, _: Option<&str>) -> Result<(u16, String), String> {
+            assert_eq!(method, "GET");
+            Ok((200, json!({"alias": "real"}).to_string()))
+        }
+    }
+
+    #[test]
+    fn nothing_is_deleted_through_an_alias() {
+        for suffix in ["", "/versions/1"] {
+            let failure = delete(&Client::new(Aliases), "other", suffix, &json!({})).unwrap_err();
+            assert!(failure.message.contains("is an alias of `real`"), "{failure}");
+        }
+    }
 }

@@ -1,0 +1,25 @@
+"""`ringlog schemas` for an operator: aliases, deletion, and errors that name a command as their remedy."""
+import pytest
+import test_registry_commands
+from registries import Api
+from test_registry_commands import document, schemas
+
+pytestmark = pytest.mark.ours
+node = test_registry_commands.node
+
+
+def listed(node, *args):
+    return [(it["subject"], it["version"]) for it in document(node, "list", *args)["versions"]]
+
+
+def test_an_alias_is_reported_and_deletes_nothing(node):
+    for subject in ("covered", "real"):
+        Api(node.registry).register(subject, '"int"')
+    schemas(node, "config", "covered", "--set", "alias=real")
+    assert "covered is an alias, so this applies to real" in schemas(node, "list", "covered").err
+    for options in ([], ["--version", 1], ["--permanent", "--yes"]):
+        assert "covered is an alias of real" in schemas(node, "delete", "covered", *options, code=1).err
+
+    schemas(node, "config", "covered", "--unset", "alias")
+    schemas(node, "delete", "covered", "--permanent", "--yes")
+    assert listed(node, "real") == [("real", 1)]

@@ -23,3 +23,15 @@ def test_an_alias_is_reported_and_deletes_nothing(node):
     schemas(node, "config", "covered", "--unset", "alias")
     schemas(node, "delete", "covered", "--permanent", "--yes")
     assert listed(node, "real") == [("real", 1)]
+
+
+def test_soft_deleted_versions_are_listed_until_they_are_removed(node):
+    for subject, schema in [("gone", '"int"'), ("trimmed", '"int"'), ("trimmed", '"long"')]:
+        Api(node.registry).register(subject, schema)
+    schemas(node, "delete", "gone", "--yes")
+    schemas(node, "delete", "trimmed", "--version", 1)
+    assert listed(node, "--deleted") == [("gone", 1), ("trimmed", 1)]
+    assert listed(node, "gone", "--deleted") == [("gone", 1)]
+
+    schemas(node, "delete", "gone", "--permanent", "--yes")
+    assert listed(node, "--deleted") == [("trimmed", 1)]

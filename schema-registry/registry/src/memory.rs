@@ -41,7 +41,7 @@ pub(crate) fn require_room(state: &State, bytes_max: usize) -> Result<()> {
     }
     Err(Code::NotPermitted.with(format!(
         "The registry's memory of {bytes_max} bytes is used up. Delete unused configs, or subjects permanently, or raise \
-         {MEMORY_SETTING} and restart the broker."
+         {MEMORY_SETTING} and restart the broker. Soft-deleted versions count too; `ringlog schemas list --deleted` shows them."
     )))
 }
 

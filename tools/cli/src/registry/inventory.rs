@@ -1,7 +1,7 @@
 //! Everything that a registry holds, as an import or a list reads it.
 
 use super::connection::{found, setting_path};
-use registry_client::subject::context;
+use registry_client::subject::{context, has_same_name};
 use registry_client::{Client, Error, Version, VersionSelector, escape};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,25 +46,12 @@ pub(super) fn read(client: &Client) -> Result<BTreeMap<Key, Stored>, Error> {
 
 /// The latest version of each subject. That takes one request, unless the registry cannot list its schemas at once.
 pub(super) fn latest_versions(client: &Client) -> Result<Vec<Version>, Error> {
+    let (found_versions, is_complete) = search(client, "latestOnly=true")?;
+    // The last version of a subject replaces any others.
     let mut latest: BTreeMap<String, Version> = BTreeMap::new();
-    // The wildcard matches nothing in a registry without contexts, or under a URL that selects one.
-    for path in ["/schemas?latestOnly=true&subjectPrefix=%3A%2A%3A", "/schemas?latestOnly=true"] {
-        let response = match client.call("GET", path, None) {
-            Ok(response) => response,
-            Err(error @ Error::Rejected { status: 401 | 500.., .. }) => return Err(error),
-            // The route is missing, or its response is too large.
-            Err(_) => break,
-        };
-        let all = response.as_array().and_then(|all| all.iter().map(Version::from_json).collect::<Option<Vec<_>>>());
-        let Some(mut all) = all else { break };
-        let count = all.len();
-        all.sort_by_key(|it| it.version);
-        latest.extend(all.into_iter().map(|it| (it.subject.clone(), it)));
-        match count {
-            0 => {}
-            SEARCH_LIMIT => break,
-            _ => return Ok(latest.into_values().collect()),
-        }
+    latest.extend(found_versions.into_iter().map(|it| (it.subject.clone(), it)));
+    if is_complete {
+        return Ok(latest.into_values().collect());
     }
 
     let version = |subject: &String| match latest.remove(subject) {
@@ -73,6 +60,61 @@ pub(super) fn latest_versions(client: &Client) -> Result<Vec<Version>, Error> {
         None => found(client.version(subject, VersionSelector::Latest)).transpose(),
     };
     client.subjects()?.iter().filter_map(version).collect()
+}
+
+/// The soft-deleted versions of one subject, or of all.
+///
+/// Not every registry has `deletedOnly`, so two lists are compared. The live versions are read last; otherwise one that
+/// is registered in between would seem deleted.
+pub(super) fn deleted_versions(client: &Client, subject: Option<&str>) -> Result<Vec<Version>, Error> {
+    if let Some(subject) = subject {
+        return deleted_versions_of(client, subject);
+    }
+    if let (mut all, true) = search(client, "deleted=true")?
+        && let (live, true) = search(client, "deleted=false")?
+    {
+        let live: BTreeSet<Key> = live.into_iter().map(|it| (it.subject, it.version)).collect();
+        all.retain(|it| !live.contains(&(it.subject.clone(), it.version)));
+        return Ok(all);
+    }
+
+    let mut all = Vec::new();
+    for subject in subjects(client)? {
+        // An alias leads to the versions of another subject, which is listed itself.
+        let versions = found(deleted_versions_of(client, &subject))?.unwrap_or_default();
+        all.extend(versions.into_iter().filter(|it| has_same_name(&it.subject, &subject)));
+    }
+    Ok(all)
+}
+
+fn deleted_versions_of(client: &Client, subject: &str) -> Result<Vec<Version>, Error> {
+    let path = format!("/subjects/{}/versions?deleted=true", escape(subject));
+    let all =
+        serde_json::from_value::<Vec<i32>>(client.call("GET", &path, None)?).map_err(|_| Error::Malformed(path))?;
+    let live = found(client.versions(subject))?.unwrap_or_default();
+    let deleted = all.into_iter().filter(|number| !live.contains(number));
+    deleted.map(|number| client.version(subject, VersionSelector::Number(number))).collect()
+}
+
+/// The versions that `query` selects, sorted by subject and number, and whether they are certainly all of them.
+fn search(client: &Client, query: &str) -> Result<(Vec<Version>, bool), Error> {
+    // The wildcard matches nothing in a registry without contexts, or under a URL that selects one.
+    for path in [format!("/schemas?{query}&subjectPrefix=%3A%2A%3A"), format!("/schemas?{query}")] {
+        let response = match client.call("GET", &path, None) {
+            Ok(response) => response,
+            Err(error @ Error::Rejected { status: 401 | 500.., .. }) => return Err(error),
+            // The route is missing, or its response is too large.
+            Err(_) => break,
+        };
+        let all = response.as_array().and_then(|all| all.iter().map(Version::from_json).collect::<Option<Vec<_>>>());
+        let Some(mut all) = all else { break };
+        if !all.is_empty() {
+            all.sort_by(|left, right| left.subject.cmp(&right.subject).then(left.version.cmp(&right.version)));
+            let is_complete = all.len() != SEARCH_LIMIT;
+            return Ok((all, is_complete));
+        }
+    }
+    Ok((Vec::new(), false))
 }
 
 /// A registry without contexts takes the wildcard literally or rejects it, so the plain list is read too.

@@ -56,6 +56,9 @@ enum Action {
     List {
         /// The subject whose versions are listed.
         subject: Option<String>,
+        /// List the soft-deleted versions instead. They take memory until `delete --permanent` removes them.
+        #[arg(long)]
+        deleted: bool,
     },
     /// Print a schema.
     Get(GetArgs),
@@ -105,8 +108,8 @@ struct DeleteArgs {
     /// Also remove the schema itself. Records that use it can no longer be decoded.
     #[arg(long)]
     permanent: bool,
-    /// Do not prompt for confirmation.
-    #[arg(long, requires = "permanent")]
+    /// Do not prompt for confirmation, which only a permanent deletion does.
+    #[arg(long)]
     yes: bool,
 }
 
@@ -136,7 +139,10 @@ pub(super) fn run(args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
 pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
     let output = args.output;
     match &args.action {
-        Action::List { subject } => list(registry, subject.as_deref(), output, io),
+        Action::List { subject, deleted: false } => list(registry, subject.as_deref(), output, io),
+        Action::List { subject, deleted: true } => {
+            print_versions(registry.run(|client| inventory::deleted_versions(client, subject.as_deref()))?, output, io)
+        }
         Action::Get(args) => get(registry, args, output, io),
         Action::Register(args) => register(registry, args, output, io),
         Action::RegisterTree(args) => register_tree::run(registry, args, output, io),
@@ -147,7 +153,7 @@ pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -
     }?;
 
     let subject = match &args.action {
-        Action::List { subject } | Action::Get(GetArgs { subject, .. }) => subject.as_ref(),
+        Action::List { subject, .. } | Action::Get(GetArgs { subject, .. }) => subject.as_ref(),
         Action::Register(definition) | Action::Check(CheckArgs { definition, .. }) => Some(&definition.subject),
         _ => None,
     };
@@ -168,7 +174,10 @@ fn list(registry: &Registry, subject: Option<&str>, output: Output, io: &mut Io<
         }
         None => inventory::latest_versions(client),
     })?;
+    print_versions(versions, output, io)
+}
 
+fn print_versions(versions: Vec<Version>, output: Output, io: &mut Io<'_>) -> Outcome {
     if output == Output::Json {
         let row = |it: &Version| json!({"subject": it.subject, "version": it.version, "id": it.id, "type": it.definition.format.name()});
         let rows: Vec<Value> = versions.iter().map(row).collect();

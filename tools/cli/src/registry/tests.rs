@@ -90,6 +90,32 @@ fn a_permanent_deletion_needs_confirmation_and_follows_a_soft_one() {
 }
 
 #[test]
+fn a_confirmation_alone_deletes_softly() {
+    let fake = Fake::new([("DELETE /subjects/s", json!([1]))]);
+    run(&fake, &["delete", "s", "--yes"]).0.unwrap();
+    assert_eq!(fake.writes(), ["DELETE /subjects/s"]);
+}
+
+#[test]
+fn deleted_versions_are_listed_by_any_registry() {
+    let version = |number: i32| json!({"subject": "s", "version": number, "id": 7, "schema": "{}"});
+    let at_once = Fake::new([
+        ("GET /schemas?deleted=true&subjectPrefix=%3A%2A%3A", json!([version(1), version(2)])),
+        ("GET /schemas", json!([version(2)])),
+    ]);
+    let one_by_one = Fake::new([
+        ("GET /subjects", json!(["s"])),
+        ("GET /subjects/s/versions?deleted=true", json!([1, 2])),
+        ("GET /subjects/s/versions", json!([2])),
+        ("GET /subjects/s/versions/1", version(1)),
+    ]);
+    for fake in [at_once, one_by_one] {
+        let document: Value = run(&fake, &["list", "--deleted", "-o", "json"]).1.parse().unwrap();
+        assert_eq!(document["versions"], json!([{"subject": "s", "version": 1, "id": 7, "type": "AVRO"}]));
+    }
+}
+
+#[test]
 fn nothing_is_deleted_through_an_alias() {
     let configured = Fake::new([("GET /config/s", json!({"alias": "real"}))]);
     let hidden = Fake::new([

@@ -35,3 +35,26 @@ def test_soft_deleted_versions_are_listed_until_they_are_removed(node):
 
     schemas(node, "delete", "gone", "--permanent", "--yes")
     assert listed(node, "--deleted") == [("trimmed", 1)]
+
+
+def test_errors_name_commands_instead_of_http_calls(node, tmp_path):
+    valid, invalid = tmp_path / "valid.avsc", tmp_path / "invalid.avsc"
+    valid.write_text('"long"')
+    invalid.write_text('{"type": "record", "name": "R", "fields": [{"name": "f", "type": "int", "default": "text"}]}')
+    Api(node.registry).register("advised", '"int"')
+
+    def refused(*args, code=1):
+        said = schemas(node, *args, code=code).err
+        assert "PUT /" not in said and "=true" not in said
+        return said
+
+    assert "--set validateNewSchemas=false" in refused("register", "unusual", invalid)
+    assert "add --force" in refused("config", "advised", "--mode", "IMPORT")
+    for mode in (["IMPORT", "--force"], ["READONLY"]):
+        schemas(node, "config", "advised", "--mode", *mode)
+        assert "`ringlog schemas config advised --mode READWRITE`" in refused("register", "advised", valid)
+
+    schemas(node, "config", "advised", "--mode", "READWRITE")
+    schemas(node, "delete", "advised")
+    assert "--permanent" in refused("delete", "advised", code=5)
+    schemas(node, "delete", "advised", "--permanent", "--yes")

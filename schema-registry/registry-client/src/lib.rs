@@ -6,10 +6,12 @@ mod client;
 mod codec;
 mod error;
 mod http;
+mod remedy;
 mod restricted;
 pub mod subject;
 
 pub use client::{Client, Definition, Reference, Transport, Verdict, Version, VersionSelector, escape};
 pub use codec::{Codec, Decoded, Encoder, Undecoded};
 pub use error::Error;
+pub use remedy::Remedy;
 pub use restricted::restrict;

@@ -1,4 +1,6 @@
 //! The errors of the REST API, with Confluent's codes. Clients match on the first words of some messages.
+//!
+//! `registry_client::Remedy` matches on the advice that names an HTTP call or a parameter.
 
 use crate::json::{number, object, string};
 

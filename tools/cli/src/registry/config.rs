@@ -52,6 +52,9 @@ pub(super) struct ConfigArgs {
     /// READWRITE, READONLY or IMPORT.
     #[arg(long, value_name = "MODE")]
     mode: Option<String>,
+    /// Set IMPORT mode even if there are schemas already.
+    #[arg(long)]
+    force: bool,
     /// Change a setting; may be repeated. compatibilityPolicy is STRICT or LENIENT. normalize, validateNewSchemas,
     /// validateFields and validateRules are true or false. alias is another subject, which then gets all requests for this one.
     /// aliasForDeks and compatibilityGroup are text. defaultMetadata,
@@ -74,12 +77,13 @@ pub(super) fn run(registry: &Registry, args: &ConfigArgs, output: Output, io: &m
     let new_mode = changes.remove(MODE);
     let scope = args.subject.as_deref().unwrap_or_default();
     let (config_path, mode_path) = (setting_path("config", scope), setting_path(MODE, scope));
+    let query = if args.force { "?force=true" } else { "" };
 
     let (config, mode) = registry.run(|client| {
         let change_mode = || match &new_mode {
             None => Ok(()),
             Some(Value::Null) => found(client.call("DELETE", &mode_path, None)).map(drop),
-            Some(mode) => client.call("PUT", &mode_path, Some(&json!({"mode": mode}))).map(drop),
+            Some(mode) => client.call("PUT", &format!("{mode_path}{query}"), Some(&json!({"mode": mode}))).map(drop),
         };
         // A read-only registry refuses a new config.
         let is_mode_last = new_mode.as_ref().and_then(Value::as_str).is_some_and(|it| it.starts_with("READONLY"));

@@ -5,7 +5,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::progress::{Progress, ProgressMode};
 use clap::Args;
-use registry_client::{Client, Error};
+use registry_client::{Client, Error, Remedy};
 use std::collections::BTreeMap;
 
 const URL_KEY: &str = "schema.registry.url";
@@ -119,7 +119,11 @@ impl Registry {
             Error::Rejected { status: 400 | 409 | 413 | 422, .. } | Error::Schema(_) => Exit::Failed,
             Error::Rejected { .. } | Error::Unreachable(_) | Error::Malformed(_) => Exit::Unreachable,
         };
-        let mut failure = Failure::new(exit, error.to_string());
+        let message = error.to_string();
+        let mut failure = match Remedy::split(&message) {
+            Some((problem, remedy)) => Failure::new(exit, problem).hint(hint(&remedy)),
+            None => Failure::new(exit, message.as_str()),
+        };
 
         if exit == Exit::Unreachable && self.is_default {
             failure = failure.hint("`ringlog --registry` starts a broker with a registry");
@@ -142,6 +146,23 @@ impl Registry {
                 failure.hint("set basic.auth.user.info=USER:PASSWORD or bearer.auth.token=TOKEN in the properties");
         }
         failure
+    }
+}
+
+fn hint(remedy: &Remedy) -> String {
+    match remedy {
+        Remedy::SetMode { scope, mode } if scope.is_empty() => {
+            format!("`ringlog schemas config --mode {mode}` changes the global mode")
+        }
+        Remedy::SetMode { scope, mode } => format!("`ringlog schemas config {scope} --mode {mode}` changes its mode"),
+        Remedy::Force => "add --force to set IMPORT mode anyway; the existing schemas stay".to_owned(),
+        Remedy::DeletePermanently => {
+            "nothing is left to delete softly; --permanent also removes the schema, which records may still need"
+                .to_owned()
+        }
+        Remedy::SkipValidation => {
+            "`ringlog schemas config SUBJECT --set validateNewSchemas=false` accepts it anyway".to_owned()
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use crate::http::Request;
 use client::exit::Exit;
 use client::failure::Failure;
 use client::{Cluster, Topics};
-use registry_client::{Client, Error, Version, VersionSelector, escape};
+use registry_client::{Client, Error, Remedy, Version, VersionSelector, escape};
 use schemas::wire::{SchemaId, parse_guid};
 use serde_json::{Value, json};
 
@@ -49,7 +49,20 @@ pub(super) fn failure(error: Error) -> Failure {
         Error::Rejected { status: 404, .. } => Exit::NotFound,
         _ => Exit::Failed,
     };
-    Failure::new(exit, format!("schema registry: {error}"))
+    let message = error.to_string();
+    let Some((problem, remedy)) = Remedy::split(&message) else {
+        return Failure::new(exit, format!("schema registry: {message}"));
+    };
+    let hint = match remedy {
+        Remedy::SetMode { scope, mode } if scope.is_empty() => format!("set the global mode to {mode}"),
+        Remedy::SetMode { scope, mode } => format!("set the mode of `{scope}` to {mode}"),
+        Remedy::Force => "`ringlog schemas config [SUBJECT] --mode IMPORT --force` sets it anyway".to_owned(),
+        Remedy::DeletePermanently => "reload the page to delete it permanently".to_owned(),
+        Remedy::SkipValidation => {
+            "`ringlog schemas config SUBJECT --set validateNewSchemas=false` accepts it anyway".to_owned()
+        }
+    };
+    Failure::new(exit, format!("schema registry: {problem}")).hint(hint)
 }
 
 /// The subject's topic under the default naming strategy, if it exists and the user may describe it.
@@ -149,6 +162,14 @@ mod tests {
             let document = if path.starts_with("/schemas/ids/2/versions") { json!([version]) } else { version };
             Ok((200, document.to_string()))
         }
+    }
+
+    #[test]
+    fn an_error_names_no_http_call() {
+        let message = "Subject 's' is in read-only mode (READONLY). Set READWRITE with PUT /mode.".to_owned();
+        let shown = failure(Error::Rejected { status: 422, code: 42205, message });
+        assert!(shown.message.ends_with("(READONLY)."), "{shown}");
+        assert_eq!(shown.hints, ["set the mode of `s` to READWRITE"]);
     }
 
     #[test]

@@ -40,8 +40,11 @@ def test_a_tree_is_registered_in_order_and_only_changes_make_versions(node, tmp_
     assert schemas(node, "register", *cart).out.startswith(b"The schema is version 1 of carts-value")
     schemas(node, "check", *cart)
 
-    write(vendor, {"bank/money.proto": "message Money { int64 cents = 1; string currency = 2; }"})
-    assert "not a version of bank/money.proto" in schemas(node, "check", *cart, code=5).err
+    for fields, verdict in [("string cents = 1;", "not compatible"), ("int64 cents = 1; string currency = 2;", "compatible")]:
+        write(vendor, {"bank/money.proto": f"message Money {{ {fields} }}"})
+        _, money, item = schemas(node, "check", *cart, code=1).out.decode().splitlines()
+        assert money.startswith("  bank/money.proto") and f"has changed, and is {verdict}" in money
+        assert item.startswith("  shop/item.proto") and "was not checked" in item
     assert [(it["subject"], it["version"]) for it in document(node, "register", *cart)["dependencies"]] == [(it, 2) for it in order[:2]]
     assert versions(node, tree, "-I", vendor) == [(it, 2, it == "shop/cart.proto") for it in order]
     assert versions(node, tree, "--reference", "bank/money.proto=bank/money.proto") == [(it, 2, False) for it in order[1:]]

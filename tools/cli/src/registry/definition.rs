@@ -1,7 +1,7 @@
 //! A schema as the command line names it: a file, its format and its references.
 
 use super::Registry;
-use super::register_tree::{self, IfAbsent, Registered};
+use super::register_tree::{self, Applied, IfAbsent};
 use super::tree::{Source, Tree};
 use crate::failure::Failure;
 use clap::Args;
@@ -38,12 +38,8 @@ pub(super) struct ReferenceArg {
 
 impl DefinitionArgs {
     /// Reads the file, and looks up the versions that the references leave open. Also returns the versions of
-    /// the files that it depends on in the include paths.
-    pub(super) fn load(
-        &self,
-        registry: &Registry,
-        if_absent: IfAbsent,
-    ) -> Result<(Definition, Vec<Registered>), Failure> {
+    /// the files that it depends on in the include paths. The definition lacks the references to absent ones.
+    pub(super) fn load(&self, registry: &Registry, if_absent: IfAbsent) -> Result<(Definition, Applied), Failure> {
         let text = read_schema(&self.file)?;
         let extension = self.file.extension().and_then(|it| it.to_str()).map(str::to_ascii_lowercase);
         let format = match (self.format, extension.as_deref()) {
@@ -60,14 +56,14 @@ impl DefinitionArgs {
         let bound = self.references.iter().map(|it| it.resolve(registry, &self.subject));
         let bound = bound.collect::<Result<Vec<_>, _>>()?;
         if self.includes.is_empty() {
-            return Ok((Definition { format, text, references: bound }, Vec::new()));
+            return Ok((Definition { format, text, references: bound }, Applied::default()));
         }
 
         let source = Source::new(self.file.clone(), self.subject.clone(), format, text)?;
         let mut tree = Tree::new(&self.includes, bound.iter().map(|it| it.name.clone()).collect())?;
         let names = tree.add_dependencies(&source)?;
-        let (dependencies, by_name) = register_tree::apply(registry, &tree, &self.subject, &bound, if_absent)?;
-        let references = names.iter().map(|name| by_name[name].clone()).collect();
+        let dependencies = register_tree::apply(registry, &tree, &self.subject, &bound, if_absent)?;
+        let references = names.iter().filter_map(|name| dependencies.by_name.get(name).cloned()).collect();
         Ok((Definition { format, text: source.text, references }, dependencies))
     }
 }

@@ -3,6 +3,7 @@
 //! They are defined apart from [`Command`](crate::Command) and [`Applet`](crate::applet::Applet), which are exhaustive
 //! and released.
 
+mod check;
 mod config;
 mod connection;
 mod definition;

@@ -1,5 +1,6 @@
 //! `ringlog schemas`.
 
+use super::check::{self, CheckArgs};
 use super::config::{self, ConfigArgs};
 use super::connection::found;
 use super::definition::DefinitionArgs;
@@ -13,9 +14,9 @@ use crate::options::{Output, print_json, progress_mode};
 use crate::table::Table;
 use clap::{Args, Subcommand};
 use client::text::{escaped, escaped_json, escaped_message};
-use registry_client::{Verdict, Version, VersionSelector, escape};
+use registry_client::{Version, VersionSelector, escape};
+use schemas::Format;
 use schemas::wire::SchemaId;
-use schemas::{Format, Strictness};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -66,7 +67,7 @@ enum Action {
     Register(DefinitionArgs),
     /// Register all .proto and .avsc files of a directory, with their references. A file's subject is its import path, or its Avro full name.
     RegisterTree(RegisterTreeArgs),
-    /// Check whether a subject would accept a schema. Exits with 0 if so, with 1 if not, and with 5 if there is no such subject.
+    /// Check whether a subject would accept a schema. Exits with 0 if so, with 1 if not or if a dependency must be registered first, and with 5 if there is no such subject.
     Check(CheckArgs),
     /// Delete a subject or a version. Records that use it stay readable, unless the deletion is permanent.
     Delete(DeleteArgs),
@@ -87,15 +88,6 @@ struct GetArgs {
     /// The schema id, as records carry it.
     #[arg(long, value_name = "N")]
     id: Option<i32>,
-}
-
-#[derive(Clone, Debug, Args)]
-struct CheckArgs {
-    #[command(flatten)]
-    definition: DefinitionArgs,
-    /// Accept any valid schema if the subject has no versions yet.
-    #[arg(long)]
-    allow_new: bool,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -146,7 +138,7 @@ pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -
         Action::Get(args) => get(registry, args, output, io),
         Action::Register(args) => register(registry, args, output, io),
         Action::RegisterTree(args) => register_tree::run(registry, args, output, io),
-        Action::Check(args) => check(registry, args, output, io),
+        Action::Check(args) => check::run(registry, args, output, io),
         Action::Delete(args) => delete(registry, args, output, io),
         Action::Config(args) => config::run(registry, args, output, io),
         Action::Import(args) => import::run(registry, args, output, io),
@@ -218,6 +210,7 @@ fn get(registry: &Registry, args: &GetArgs, output: Output, io: &mut Io<'_>) -> 
 
 fn register(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io<'_>) -> Outcome {
     let (subject, (definition, dependencies)) = (&args.subject, args.load(registry, IfAbsent::Register)?);
+    let dependencies = dependencies.registered;
     let id = registry.run(|client| client.register(subject, &definition))?;
     // Older registries return only the id. The schema is registered even if this user may not read it.
     let version = registry.client.look_up(subject, &definition).ok().map(|it| it.version);
@@ -235,43 +228,6 @@ fn register(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut
     }
     let place = version.map_or_else(|| "in".to_owned(), |version| format!("version {version} of"));
     Ok(writeln!(io.out, "The schema is {place} {}, with id {id}.", escaped(subject))?)
-}
-
-fn check(registry: &Registry, args: &CheckArgs, output: Output, io: &mut Io<'_>) -> Outcome {
-    let (subject, definition) = (&args.definition.subject, args.definition.load(registry, IfAbsent::Fail)?.0);
-    let Verdict { is_compatible, messages } =
-        registry.run(|client| match found(client.check(subject, &definition))? {
-            Some(verdict) => Ok(verdict),
-            // A new subject accepts any schema that is valid.
-            None => client
-                .parse(&definition.clone().under(subject), Strictness::New)
-                .map(|_| Verdict { is_compatible: true, messages: Vec::new() }),
-        })?;
-
-    // A misspelled subject would otherwise pass in CI unnoticed.
-    let is_new = is_compatible && registry.run(|client| found(client.versions(subject)))?.is_none();
-    if is_new && !args.allow_new {
-        let message = format!("the subject {} has no versions, so nothing was compared", escaped(subject));
-        let hint = "`ringlog schemas list` shows the subjects; for a subject's first version, add --allow-new";
-        return Err(Failure::not_found(message).hint(hint));
-    }
-
-    if output == Output::Json {
-        let document = json!({
-            "schema": "ringlog.schemas.check/v1", "subject": subject, "compatible": is_compatible, "problems": messages,
-            "new_subject": is_new,
-        });
-        print_json(io, &document)?;
-    } else if is_new {
-        writeln!(io.out, "The subject {} is new, so nothing was compared.", escaped(subject))?;
-    } else {
-        let verdict = if is_compatible { "compatible" } else { "not compatible" };
-        writeln!(io.out, "The schema is {verdict} with {}.", escaped(subject))?;
-        for message in &messages {
-            writeln!(io.out, "  {}", escaped(message))?;
-        }
-    }
-    if is_compatible { Ok(()) } else { Err(Failure::failed("")) }
 }
 
 fn delete(registry: &Registry, args: &DeleteArgs, output: Output, io: &mut Io<'_>) -> Outcome {

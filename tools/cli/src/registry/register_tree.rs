@@ -36,7 +36,26 @@ pub(super) struct RegisterTreeArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IfAbsent {
     Register,
-    Fail,
+    Report,
+}
+
+/// The result of [`apply`].
+#[derive(Debug, Default)]
+pub(super) struct Applied {
+    pub(super) registered: Vec<Registered>,
+    /// In the order in which they can be registered. Empty with [`IfAbsent::Register`].
+    pub(super) absent: Vec<Absent>,
+    /// The reference for each name, except those of `absent`.
+    pub(super) by_name: BTreeMap<String, Reference>,
+}
+
+/// A file that is not a version of its subject.
+#[derive(Debug)]
+pub(super) struct Absent {
+    pub(super) subject: String,
+    pub(super) path: PathBuf,
+    /// `None` if it references another absent file.
+    pub(super) definition: Option<Definition>,
 }
 
 /// The version that a file is.
@@ -61,7 +80,7 @@ pub(super) fn run(registry: &Registry, args: &RegisterTreeArgs, output: Output, 
         tree.add_directory(directory)?;
     }
     let bound = args.references.iter().map(|it| it.resolve(registry, "")).collect::<Result<Vec<_>, _>>()?;
-    let (all, _) = apply(registry, &tree, "", &bound, IfAbsent::Register)?;
+    let all = apply(registry, &tree, "", &bound, IfAbsent::Register)?.registered;
 
     if output == Output::Json {
         let versions: Vec<Value> = all.iter().map(Registered::to_json).collect();
@@ -75,20 +94,24 @@ pub(super) fn run(registry: &Registry, args: &RegisterTreeArgs, output: Output, 
     Ok(table.print(io.out)?)
 }
 
-/// Returns the version of each file, and the reference for each name. The subjects are in the context of `referrer`.
+/// Finds or registers the version of each file. The subjects are in the context of `referrer`.
 pub(super) fn apply(
     registry: &Registry,
     tree: &Tree,
     referrer: &str,
     bound: &[Reference],
     if_absent: IfAbsent,
-) -> Result<(Vec<Registered>, BTreeMap<String, Reference>), Failure> {
+) -> Result<Applied, Failure> {
     let mut by_name: BTreeMap<String, Reference> = bound.iter().map(|it| (it.name.clone(), it.clone())).collect();
     let mut all: Vec<Registered> = Vec::new();
+    let mut absent = Vec::new();
     for (source, names) in &tree.files {
-        let references = names.iter().map(|name| by_name[name].clone()).collect();
-        let definition = Definition { format: source.format, text: source.text.clone(), references };
         let subject = referenced(referrer, &source.name);
+        let Some(references) = names.iter().map(|name| by_name.get(name).cloned()).collect::<Option<Vec<_>>>() else {
+            absent.push(Absent { subject, path: source.path.clone(), definition: None });
+            continue;
+        };
+        let definition = Definition { format: source.format, text: source.text.clone(), references };
 
         let explain = |failure: Failure| {
             let failure = failure.within(&source.path);
@@ -103,10 +126,9 @@ pub(super) fn apply(
             (None, IfAbsent::Register) => {
                 registry.run(|client| register(client, &subject, &definition)).map_err(explain)?
             }
-            (None, IfAbsent::Fail) => {
-                let failure = Failure::not_found(format!("this file is not a version of {}", escaped(&subject)));
-                let hint = "a check can reference only registered schemas; check and register this file first";
-                return Err(explain(failure.hint(hint)));
+            (None, IfAbsent::Report) => {
+                absent.push(Absent { subject, path: source.path.clone(), definition: Some(definition) });
+                continue;
             }
         };
 
@@ -114,7 +136,7 @@ pub(super) fn apply(
         by_name.entry(source.name.clone()).or_insert(reference);
         all.push(Registered { subject, version, id, is_new: known.is_none() });
     }
-    Ok((all, by_name))
+    Ok(Applied { registered: all, absent, by_name })
 }
 
 /// Returns the version and the id.

@@ -80,6 +80,31 @@ fn check_fails_for_a_subject_without_versions_unless_that_is_allowed() {
 }
 
 #[test]
+fn a_changed_dependency_is_checked_and_is_not_taken_for_a_new_subject() {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in [("a.proto", "import 'b.proto';"), ("b.proto", "import 'c.proto';"), ("c.proto", "")] {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
+    let file = dir.path().join("a.proto");
+    for is_compatible in [true, false] {
+        let fake = Fake::new([
+            ("GET /subjects/c.proto/versions", json!([1])),
+            ("POST /compatibility/subjects/c.proto/versions", json!({"is_compatible": is_compatible})),
+        ]);
+        let words =
+            ["check", "s", file.to_str().unwrap(), "-I", dir.path().to_str().unwrap(), "--allow-new", "-o", "json"];
+        let (outcome, out) = run(&fake, &words);
+        assert_eq!(outcome.unwrap_err().exit, Exit::Failed);
+
+        let document: Value = out.parse().unwrap();
+        let rows = document["unregistered_dependencies"].as_array().unwrap();
+        let verdicts =
+            Vec::from_iter(rows.iter().map(|it| (it["subject"].as_str().unwrap(), it["compatible"].as_bool())));
+        assert_eq!(verdicts, [("c.proto", Some(is_compatible)), ("b.proto", None)]);
+    }
+}
+
+#[test]
 fn a_permanent_deletion_needs_confirmation_and_follows_a_soft_one() {
     let fake = Fake::new([("DELETE /subjects/s?permanent=true", json!([1]))]);
     assert_eq!(run(&fake, &["delete", "s", "--permanent"]).0.unwrap_err().exit, Exit::Usage);

@@ -13,7 +13,7 @@ use crate::limits::BATCH_BYTES_MAX;
 use crate::parser::{self, Parsed};
 use crate::record::{Content, Kind, Reference, Version};
 use crate::view::View;
-use crate::{attributes, guid, subject};
+use crate::{attributes, guid, shape, subject};
 use schemas::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX};
 use schemas::{Format, Policy, Storable, Strictness};
 use std::collections::BTreeMap;
@@ -81,6 +81,12 @@ impl<'a> Candidate<'a> {
                     reference.name
                 )));
             }
+        }
+        if let Some(metadata) = &self.content.metadata {
+            shape::METADATA.check("metadata", metadata).map_err(Error::invalid_schema)?;
+        }
+        if let Some(rule_set) = &self.content.rule_set {
+            shape::RULE_SET.check("ruleSet", rule_set).map_err(Error::invalid_schema)?;
         }
         // As in Confluent, the setting covers Avro's names and defaults, which older releases of Avro did not check.
         let is_enabled = state.inherited(Kind::Config, self.subject, "validateNewSchemas").and_then(Json::as_bool);

@@ -25,6 +25,7 @@ mod read;
 mod record;
 mod registry;
 mod request;
+mod shape;
 mod state;
 mod status;
 mod store;

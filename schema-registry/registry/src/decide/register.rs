@@ -6,6 +6,7 @@ use crate::error::{Code, Error, Result};
 use crate::json::Json;
 use crate::record::{Content, Kind, Version};
 use crate::request::{Selector, Submission};
+use crate::shape::Shape;
 use crate::view::View;
 use crate::{subject, version_property};
 use std::collections::{BTreeMap, HashMap};
@@ -90,18 +91,25 @@ fn completed(view: &View<'_>, subject: &str, submitted: &Content, is_import: boo
 /// A new version without metadata or rules takes those of the latest one.
 fn inherit(view: &View<'_>, subject: &str, content: &mut Content) {
     let latest = view.state.latest(subject).map(|it| &it.content);
+    let inherited = |field: &str, stored: Option<&Json>| configured(view, subject, field, well_formed(field, stored));
     if content.metadata.is_none() {
-        content.metadata = configured(view, subject, "Metadata", latest.and_then(|it| it.metadata.clone()));
+        content.metadata = inherited("Metadata", latest.and_then(|it| it.metadata.as_ref()));
     }
     if content.rule_set.is_none() {
-        content.rule_set = configured(view, subject, "RuleSet", latest.and_then(|it| it.rule_set.clone()));
+        content.rule_set = inherited("RuleSet", latest.and_then(|it| it.rule_set.as_ref()));
     }
 }
 
 /// Puts a schema's own metadata or rules between the configured default and override.
 fn configured(view: &View<'_>, subject: &str, field: &str, own: Option<Json>) -> Option<Json> {
-    let layer = |prefix: &str| view.state.inherited(Kind::Config, subject, &format!("{prefix}{field}")).cloned();
+    let layer =
+        |prefix: &str| well_formed(field, view.state.inherited(Kind::Config, subject, &format!("{prefix}{field}")));
     [layer("default"), own, layer("override")].into_iter().flatten().reduce(merge)
+}
+
+/// Release 0.4 stored metadata and rules of any shape. A malformed value is not passed on, since clients cannot read it.
+fn well_formed(field: &str, stored: Option<&Json>) -> Option<Json> {
+    stored.filter(|it| Shape::of_setting(field).check(field, it).is_ok()).cloned()
 }
 
 /// Merges objects by member, and lists by the `name` of a rule or by value. `upper` wins.

@@ -6,6 +6,7 @@ use super::{Decision, require_writable};
 use crate::error::{Code, Error, Result};
 use crate::json::{self, Json, Members, find, object, string};
 use crate::record::{self, Kind, Record};
+use crate::shape::Shape;
 use crate::subject::{self, GLOBAL_SCOPE};
 use crate::view::{Action, View};
 use std::collections::BTreeSet;
@@ -142,7 +143,11 @@ fn config_changes(view: &View<'_>, scope: &str, fields: &Members) -> Result<Memb
             }
             (_, Json::Null | Json::Bool(_)) if FLAGS.contains(&name) => value.clone(),
             (_, Json::Null | Json::String(_)) if TEXTS.contains(&name) => value.clone(),
-            (_, Json::Null | Json::Object(_)) if OBJECTS.contains(&name) => value.clone(),
+            (_, Json::Null) if OBJECTS.contains(&name) => Json::Null,
+            (_, Json::Object(_)) if OBJECTS.contains(&name) => {
+                Shape::of_setting(name).check(name, value).map_err(|why| Code::BadRequest.with(format!("{why}.")))?;
+                value.clone()
+            }
             _ if FLAGS.contains(&name) => {
                 let flag = value.as_str().and_then(|it| it.to_ascii_lowercase().parse().ok());
                 Json::Bool(flag.ok_or_else(|| invalid("true or false"))?)

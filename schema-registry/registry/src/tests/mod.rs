@@ -7,6 +7,7 @@ mod identity;
 mod memory;
 mod port;
 mod rest;
+mod shape;
 mod simulation;
 mod topic;
 

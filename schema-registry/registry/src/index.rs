@@ -3,6 +3,7 @@
 //! Only the record name strategies need a parsed schema. A thread of its own parses one when a record first names its id.
 
 use crate::Registry;
+use crate::limits::SUBJECT_BYTES_MAX;
 use crate::record::Version;
 use crate::state::{Ids, State};
 use crate::store::Store;
@@ -27,8 +28,8 @@ pub(crate) struct Subscriber {
 }
 
 impl Index {
-    /// Whether `accepts` holds for a subject of this schema. It is also given the record name that the subject is derived from,
-    /// if there is one and [`Index::resolve_record_names`] has returned true. It does not block.
+    /// Whether `accepts` holds for a subject of this schema. Once [`Index::resolve_record_names`] has returned true, it is
+    /// also given the schema's first record name, and the one that the subject is derived from. It does not block.
     pub fn any_subject(&self, schema: SchemaId, accepts: &dyn Fn(&str, &[String]) -> bool) -> bool {
         versions(&self.ids, schema).any(|it| accepts(&it.subject, it.record_names.get().map_or(&[], |names| names)))
     }
@@ -68,7 +69,8 @@ impl Subscriber {
     }
 }
 
-/// Keeps only the name that a version's subject is or ends with, since a schema can declare thousands.
+/// A schema can declare thousands of names. This keeps the one that a version's subject is or ends with, and the first, which an
+/// error suggests as the subject.
 fn parse_record_names(store: &Store, schema: SchemaId) {
     let replica = store.snapshot();
     for version in versions(&replica.state.ids, schema) {
@@ -77,7 +79,9 @@ fn parse_record_names(store: &Store, schema: SchemaId) {
             let is_used = |name: &String| {
                 version.subject.strip_suffix(name.as_str()).is_some_and(|it| it.is_empty() || it.ends_with('-'))
             };
-            names.unwrap_or_default().into_iter().filter(is_used).collect()
+            let names = names.unwrap_or_default().into_iter().enumerate();
+            let kept = names.filter(|(index, name)| (*index == 0 && name.len() <= SUBJECT_BYTES_MAX) || is_used(name));
+            kept.map(|(_, name)| name).collect()
         });
     }
 }

@@ -201,6 +201,19 @@ fn each_strategy_accepts_only_its_subject() {
 }
 
 #[test]
+fn a_rejection_names_the_subject_that_the_strategy_needs() {
+    for (strategy, subject) in [("RecordName", "shop.Order"), ("TopicRecordName", "t-shop.Order")] {
+        let class = format!("io.confluent.kafka.serializers.subject.{strategy}Strategy");
+        let mut node = Node::new(&[VALIDATED, ("confluent.value.subject.name.strategy", &class)]);
+        let batch = node.batch(Codec::None, &[Some(&[0, 0, 0, 0, 1])], &[]);
+        let seq = node.send(&batch, -1, -1);
+        node.catch_up("t-value");
+        let expected = format!("the value's schema id 1 is not registered under the subject {subject}");
+        assert_eq!(node.result(seq).unwrap().2, [(0, expected)]);
+    }
+}
+
+#[test]
 fn a_batch_waits_for_its_record_names_and_is_never_rejected_for_lack_of_them() {
     let class = "io.confluent.kafka.serializers.subject.RecordNameStrategy";
     for (is_parsed_in_time, expected) in [(true, ErrorCode::None), (false, ErrorCode::NotEnoughReplicas)] {

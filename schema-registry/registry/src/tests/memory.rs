@@ -272,3 +272,18 @@ fn record_names_are_parsed_only_for_the_ids_that_need_them() {
     assert_eq!(Vec::from_iter((1..=8).filter(|id| is_named(*id))), [1, 2, 3]);
     assert_eq!(node.store.snapshot().state.all().filter(|it| it.record_names.get().is_some()).count(), 4);
 }
+
+#[test]
+fn the_first_record_name_is_kept_under_any_subject() {
+    let cluster = Cluster::default();
+    check(&cluster.node(), &[("POST /subjects/s/versions", record(&[]), id(1))]);
+    let (_node, indexes) = subscribed(&cluster);
+    let index = lock(&indexes).pop().unwrap();
+
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !index.resolve_record_names(SchemaId::Id(1)) {
+        assert!(Instant::now() < deadline);
+        std::thread::yield_now();
+    }
+    assert!(index.any_subject(SchemaId::Id(1), &|_, names| names == ["R".to_owned()]));
+}

@@ -22,9 +22,13 @@ use crate::partition::replica::Partition;
 use crate::partition::request::{Acks, ProduceError, ReplyTo};
 use protocol::ErrorCode;
 use protocol::batch::{BatchView, Depth, NamedSchema, RecordSchemas, SchemaRef, validate_produce_with_schemas};
+use std::cell::OnceCell;
 
 /// The fields of a record that may have a schema id, in the order of [`RecordSchemas`].
 const FIELDS: [&str; 2] = ["key", "value"];
+
+/// A longer record name is left out of an error, which is repeated for each record.
+const SHOWN_NAME_BYTES_MAX: usize = 255;
 
 /// The catch-up that a partition's first blocked batch waits for.
 #[derive(Clone, Copy, Debug)]
@@ -103,8 +107,9 @@ impl<C> Partition<C> {
         if has_missing_id || is_final {
             feed.count_rejected(failed_records);
             let is_invalid = |it: &&Failure| it.schema.is_none() || is_final;
-            let errors =
-                Vec::from_iter(failures.iter().filter(is_invalid).map(|it| (it.index, it.describe(&self.name))));
+            let errors = Vec::from_iter(
+                failures.iter().filter(is_invalid).map(|it| (it.index, it.describe(&self.name, table.as_deref()))),
+            );
             let message = errors.first().map(|(index, why)| format!("record {index}: {why}"));
             let error = ProduceError { code: ErrorCode::InvalidRecord, message, records: errors };
             return Err(self.reject_invalid(records, error));
@@ -140,12 +145,14 @@ struct Failure {
 }
 
 impl Failure {
-    fn describe(&self, topic: &str) -> String {
+    fn describe(&self, topic: &str, table: Option<&(dyn SchemaTable + 'static)>) -> String {
         let field = self.field;
-        let subject = match self.strategy {
-            SubjectStrategy::Topic => format!("the subject {topic}-{field}"),
-            SubjectStrategy::Record => "its record name as the subject".to_owned(),
-            SubjectStrategy::TopicRecord => format!("the subject {topic}-<its record name>"),
+        let subject = match (self.strategy, self.record_name(table)) {
+            (SubjectStrategy::Topic, _) => format!("the subject {topic}-{field}"),
+            (SubjectStrategy::Record, Some(name)) => format!("the subject {name}"),
+            (SubjectStrategy::Record, None) => "its record name as the subject".to_owned(),
+            (SubjectStrategy::TopicRecord, Some(name)) => format!("the subject {topic}-{name}"),
+            (SubjectStrategy::TopicRecord, None) => format!("the subject {topic}-<its record name>"),
         };
         match self.schema {
             None => {
@@ -158,6 +165,17 @@ impl Failure {
                 format!("the {field}'s schema {guid} is not registered under {subject}")
             }
         }
+    }
+
+    /// The first record name of the schema, if the default context has it.
+    fn record_name(&self, table: Option<&(dyn SchemaTable + 'static)>) -> Option<String> {
+        let found = OnceCell::<String>::new();
+        let keep = |subject: &str, names: &[String]| {
+            let name = names.first().filter(|it| !subject.starts_with(":.") && it.len() <= SHOWN_NAME_BYTES_MAX);
+            name.is_some_and(|it| found.set(it.clone()).is_ok())
+        };
+        table?.any_subject(self.schema?, &keep);
+        found.into_inner()
     }
 }
 

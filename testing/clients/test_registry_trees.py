@@ -105,6 +105,7 @@ def test_the_client_file_of_a_secure_cluster_serves_the_registry(tmp_path):
             [url] = re.findall(r"(?m)^registry of 1: (\S+)", "\n".join(cluster.lines))
             # Without this line, the commands would use the default address.
             assert config[1].read_text().splitlines().count(f"schema.registry.url={url}") == 1
+            assert url.startswith("http://") and any("the registry uses plain HTTP" in it for it in cluster.lines)
             assert Api(url).call("GET", "/subjects")[0] == 401
             assert ours("schemas", "register", "orders-value", tmp_path / "order.avsc", *config).err == ""
             assert ours("topics", "list", "-b", re.search(r"connect to (\S+)", cluster.lines[-1])[1], *config).err == ""

@@ -80,11 +80,12 @@ pub struct ClusterStartArgs {
     /// [default: 127.0.0.1:9092, or what DIR has].
     #[arg(long, value_name = "HOST:PORT", value_parser = layout::address)]
     listen: Option<cli::client::Address>,
-    /// Enable TLS with a generated CA, SASL/SCRAM authentication, ACLs and a user `admin`; prints the client
-    /// configuration.
+    /// Enable TLS for Kafka's protocol with a generated CA, SASL/SCRAM authentication, ACLs and a user `admin`; prints
+    /// the client configuration. The schema registry, the console and the metrics stay on plain HTTP.
     #[arg(long)]
     secure: bool,
-    /// Serve the schema registry on every node, at port 8081 and the following ones.
+    /// Serve the schema registry on every node, at port 8081 and the following ones. It uses plain HTTP, even with
+    /// --secure.
     #[arg(long)]
     registry: bool,
     /// A property to persist in every node's server.properties; may be repeated.
@@ -186,6 +187,13 @@ fn announce(layout: &Layout, nodes: &[Process], io: &mut Io<'_>) -> Outcome {
     if let Some(path) = layout.client_file() {
         if !registries.is_empty() {
             secure::add_registry(&path, &registries.join(","))?;
+        }
+        if registries.iter().any(|url| url.starts_with("http://")) {
+            writeln!(
+                io.out,
+                "the registry uses plain HTTP, so passwords reach it unencrypted; for TLS, put https:// before the \
+                 address in schema.registry.listener of each node's server.properties, and restart"
+            )?;
         }
         let text = client::input::read(&path).map_err(at(&path))?;
         writeln!(io.out, "clients need what is in {}:\n\n{text}", path.display())?;

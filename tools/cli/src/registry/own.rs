@@ -130,7 +130,7 @@ pub(super) fn run(args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
 
 pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
     let output = args.output;
-    match &args.action {
+    let outcome = match &args.action {
         Action::List { subject, deleted: false } => list(registry, subject.as_deref(), output, io),
         Action::List { subject, deleted: true } => {
             print_versions(registry.run(|client| inventory::deleted_versions(client, subject.as_deref()))?, output, io)
@@ -142,7 +142,8 @@ pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -
         Action::Delete(args) => delete(registry, args, output, io),
         Action::Config(args) => config::run(registry, args, output, io),
         Action::Import(args) => import::run(registry, args, output, io),
-    }?;
+    };
+    outcome?;
 
     let subject = match &args.action {
         Action::List { subject, .. } | Action::Get(GetArgs { subject, .. }) => subject.as_ref(),

@@ -12,7 +12,6 @@ use crate::io::Io;
 use crate::options::{Output, print_json};
 use crate::table::Table;
 use clap::Args;
-use client::text::escaped;
 use registry_client::subject::referenced;
 use registry_client::{Client, Definition, Error, Reference, escape};
 use serde_json::{Value, json};

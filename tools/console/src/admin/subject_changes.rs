@@ -77,9 +77,10 @@ fn register(registry: &Client, name: &str, definition: &Definition, versions: &[
 /// The registry deletes permanently only what is already soft-deleted. `suffix` selects a version, or is empty.
 fn delete(registry: &Client, name: &str, suffix: &str, body: &Value) -> Result<Value, Failure> {
     if let Some(target) = registry.alias_target(name).map_err(failure)? {
-        return Err(Failure::failed(format!("`{name}` is an alias of `{target}`, so nothing was deleted"))
-            .hint(format!("`ringlog schemas config {name} --unset alias` removes the alias"))
-            .hint(format!("to delete from `{target}`, open that subject")));
+        return Err(Failure::failed(format!(
+            "`{name}` is an alias of `{target}`, so nothing was deleted; open `{target}` to delete from it, or remove the \
+             alias with `ringlog schemas config {name} --unset alias`"
+        )));
     }
     let path = format!("/subjects/{}{suffix}", escape(name));
     let is_permanent = body["permanent"].as_bool().unwrap_or(false);

@@ -53,7 +53,8 @@ pub(super) fn failure(error: Error) -> Failure {
     let Some((problem, remedy)) = Remedy::split(&message) else {
         return Failure::new(exit, format!("schema registry: {message}"));
     };
-    let hint = match remedy {
+    // The advice is part of the message, because the page is not sent hints that name an option.
+    let advice = match remedy {
         Remedy::SetMode { scope, mode } if scope.is_empty() => format!("set the global mode to {mode}"),
         Remedy::SetMode { scope, mode } => format!("set the mode of `{scope}` to {mode}"),
         Remedy::Force => "`ringlog schemas config [SUBJECT] --mode IMPORT --force` sets it anyway".to_owned(),
@@ -62,7 +63,7 @@ pub(super) fn failure(error: Error) -> Failure {
             "`ringlog schemas config SUBJECT --set validateNewSchemas=false` accepts it anyway".to_owned()
         }
     };
-    Failure::new(exit, format!("schema registry: {problem}")).hint(hint)
+    Failure::new(exit, format!("schema registry: {}; {advice}", problem.trim_end_matches('.')))
 }
 
 /// The subject's topic under the default naming strategy, if it exists and the user may describe it.
@@ -168,8 +169,7 @@ mod tests {
     fn an_error_names_no_http_call() {
         let message = "Subject 's' is in read-only mode (READONLY). Set READWRITE with PUT /mode.".to_owned();
         let shown = failure(Error::Rejected { status: 422, code: 42205, message });
-        assert!(shown.message.ends_with("(READONLY)."), "{shown}");
-        assert_eq!(shown.hints, ["set the mode of `s` to READWRITE"]);
+        assert!(shown.message.ends_with("(READONLY); set the mode of `s` to READWRITE"), "{shown}");
     }
 
     #[test]

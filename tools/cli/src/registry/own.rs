@@ -1,5 +1,6 @@
 //! `ringlog schemas`.
 
+use super::check::{self, CheckArgs};
 use super::config::{self, ConfigArgs};
 use super::connection::found;
 use super::definition::DefinitionArgs;
@@ -13,9 +14,9 @@ use crate::options::{Output, print_json, progress_mode};
 use crate::table::Table;
 use clap::{Args, Subcommand};
 use client::text::{escaped, escaped_json, escaped_message};
-use registry_client::{Verdict, Version, VersionSelector, escape};
+use registry_client::{Version, VersionSelector, escape};
+use schemas::Format;
 use schemas::wire::SchemaId;
-use schemas::{Format, Strictness};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -56,6 +57,9 @@ enum Action {
     List {
         /// The subject whose versions are listed.
         subject: Option<String>,
+        /// List the soft-deleted versions instead. They take memory until `delete --permanent` removes them.
+        #[arg(long)]
+        deleted: bool,
     },
     /// Print a schema.
     Get(GetArgs),
@@ -63,7 +67,7 @@ enum Action {
     Register(DefinitionArgs),
     /// Register all .proto and .avsc files of a directory, with their references. A file's subject is its import path, or its Avro full name.
     RegisterTree(RegisterTreeArgs),
-    /// Check whether a subject would accept a schema. Exits with 0 if so, with 1 if not, and with 5 if there is no such subject.
+    /// Check whether a subject would accept a schema. Exits with 0 if so, with 1 if not or if a dependency must be registered first, and with 5 if there is no such subject.
     Check(CheckArgs),
     /// Delete a subject or a version. Records that use it stay readable, unless the deletion is permanent.
     Delete(DeleteArgs),
@@ -87,15 +91,6 @@ struct GetArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-struct CheckArgs {
-    #[command(flatten)]
-    definition: DefinitionArgs,
-    /// Accept any valid schema if the subject has no versions yet.
-    #[arg(long)]
-    allow_new: bool,
-}
-
-#[derive(Clone, Debug, Args)]
 struct DeleteArgs {
     /// The subject.
     subject: String,
@@ -105,8 +100,8 @@ struct DeleteArgs {
     /// Also remove the schema itself. Records that use it can no longer be decoded.
     #[arg(long)]
     permanent: bool,
-    /// Do not prompt for confirmation.
-    #[arg(long, requires = "permanent")]
+    /// Do not prompt for confirmation, which only a permanent deletion does.
+    #[arg(long)]
     yes: bool,
 }
 
@@ -135,16 +130,33 @@ pub(super) fn run(args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
 
 pub(super) fn run_on(registry: &Registry, args: &SchemasArgs, io: &mut Io<'_>) -> Outcome {
     let output = args.output;
-    match &args.action {
-        Action::List { subject } => list(registry, subject.as_deref(), output, io),
+    let outcome = match &args.action {
+        Action::List { subject, deleted: false } => list(registry, subject.as_deref(), output, io),
+        Action::List { subject, deleted: true } => {
+            print_versions(registry.run(|client| inventory::deleted_versions(client, subject.as_deref()))?, output, io)
+        }
         Action::Get(args) => get(registry, args, output, io),
         Action::Register(args) => register(registry, args, output, io),
         Action::RegisterTree(args) => register_tree::run(registry, args, output, io),
-        Action::Check(args) => check(registry, args, output, io),
+        Action::Check(args) => check::run(registry, args, output, io),
         Action::Delete(args) => delete(registry, args, output, io),
         Action::Config(args) => config::run(registry, args, output, io),
         Action::Import(args) => import::run(registry, args, output, io),
+    };
+    outcome?;
+
+    let subject = match &args.action {
+        Action::List { subject, .. } | Action::Get(GetArgs { subject, .. }) => subject.as_ref(),
+        Action::Register(definition) | Action::Check(CheckArgs { definition, .. }) => Some(&definition.subject),
+        _ => None,
+    };
+    // The command has succeeded, so a failure of this lookup is ignored.
+    if let Some(subject) = subject
+        && let Ok(Some(target)) = registry.client.alias_target(subject)
+    {
+        io.notice(format!("{} is an alias, so this applies to {}", escaped(subject), escaped(&target)));
     }
+    Ok(())
 }
 
 fn list(registry: &Registry, subject: Option<&str>, output: Output, io: &mut Io<'_>) -> Outcome {
@@ -155,7 +167,10 @@ fn list(registry: &Registry, subject: Option<&str>, output: Output, io: &mut Io<
         }
         None => inventory::latest_versions(client),
     })?;
+    print_versions(versions, output, io)
+}
 
+fn print_versions(versions: Vec<Version>, output: Output, io: &mut Io<'_>) -> Outcome {
     if output == Output::Json {
         let row = |it: &Version| json!({"subject": it.subject, "version": it.version, "id": it.id, "type": it.definition.format.name()});
         let rows: Vec<Value> = versions.iter().map(row).collect();
@@ -196,6 +211,7 @@ fn get(registry: &Registry, args: &GetArgs, output: Output, io: &mut Io<'_>) -> 
 
 fn register(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut Io<'_>) -> Outcome {
     let (subject, (definition, dependencies)) = (&args.subject, args.load(registry, IfAbsent::Register)?);
+    let dependencies = dependencies.registered;
     let id = registry.run(|client| client.register(subject, &definition))?;
     // Older registries return only the id. The schema is registered even if this user may not read it.
     let version = registry.client.look_up(subject, &definition).ok().map(|it| it.version);
@@ -215,49 +231,20 @@ fn register(registry: &Registry, args: &DefinitionArgs, output: Output, io: &mut
     Ok(writeln!(io.out, "The schema is {place} {}, with id {id}.", escaped(subject))?)
 }
 
-fn check(registry: &Registry, args: &CheckArgs, output: Output, io: &mut Io<'_>) -> Outcome {
-    let (subject, definition) = (&args.definition.subject, args.definition.load(registry, IfAbsent::Fail)?.0);
-    let Verdict { is_compatible, messages } =
-        registry.run(|client| match found(client.check(subject, &definition))? {
-            Some(verdict) => Ok(verdict),
-            // A new subject accepts any schema that is valid.
-            None => client
-                .parse(&definition.clone().under(subject), Strictness::New)
-                .map(|_| Verdict { is_compatible: true, messages: Vec::new() }),
-        })?;
-
-    // A misspelled subject would otherwise pass in CI unnoticed.
-    let is_new = is_compatible && registry.run(|client| found(client.versions(subject)))?.is_none();
-    if is_new && !args.allow_new {
-        let message = format!("the subject {} has no versions, so nothing was compared", escaped(subject));
-        let hint = "`ringlog schemas list` shows the subjects; for a subject's first version, add --allow-new";
-        return Err(Failure::not_found(message).hint(hint));
-    }
-
-    if output == Output::Json {
-        let document = json!({
-            "schema": "ringlog.schemas.check/v1", "subject": subject, "compatible": is_compatible, "problems": messages,
-            "new_subject": is_new,
-        });
-        print_json(io, &document)?;
-    } else if is_new {
-        writeln!(io.out, "The subject {} is new, so nothing was compared.", escaped(subject))?;
-    } else {
-        let verdict = if is_compatible { "compatible" } else { "not compatible" };
-        writeln!(io.out, "The schema is {verdict} with {}.", escaped(subject))?;
-        for message in &messages {
-            writeln!(io.out, "  {}", escaped(message))?;
-        }
-    }
-    if is_compatible { Ok(()) } else { Err(Failure::failed("")) }
-}
-
 fn delete(registry: &Registry, args: &DeleteArgs, output: Output, io: &mut Io<'_>) -> Outcome {
     let (name, segment) = (escaped(&args.subject), escape(&args.subject));
     let (what, path) = match args.version {
         Some(number) => (format!("version {number} of {name}"), format!("/subjects/{segment}/versions/{number}")),
         None => (format!("all versions of {name}"), format!("/subjects/{segment}")),
     };
+    if let Some(target) = registry.run(|client| client.alias_target(&args.subject))? {
+        let target = escaped(&target);
+        return Err(Failure::failed(format!("{name} is an alias of {target}, so nothing was deleted"))
+            .hint(format!(
+                "`ringlog schemas config {name} --unset alias` removes the alias, and uncovers any versions of {name}"
+            ))
+            .hint(format!("to delete from {target}, name that subject")));
+    }
     if args.permanent && !args.yes {
         confirm(&what, io)?;
     }

@@ -80,6 +80,31 @@ fn check_fails_for_a_subject_without_versions_unless_that_is_allowed() {
 }
 
 #[test]
+fn a_changed_dependency_is_checked_and_is_not_taken_for_a_new_subject() {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in [("a.proto", "import 'b.proto';"), ("b.proto", "import 'c.proto';"), ("c.proto", "")] {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
+    let file = dir.path().join("a.proto");
+    for is_compatible in [true, false] {
+        let fake = Fake::new([
+            ("GET /subjects/c.proto/versions", json!([1])),
+            ("POST /compatibility/subjects/c.proto/versions", json!({"is_compatible": is_compatible})),
+        ]);
+        let words =
+            ["check", "s", file.to_str().unwrap(), "-I", dir.path().to_str().unwrap(), "--allow-new", "-o", "json"];
+        let (outcome, out) = run(&fake, &words);
+        assert_eq!(outcome.unwrap_err().exit, Exit::Failed);
+
+        let document: Value = out.parse().unwrap();
+        let rows = document["unregistered_dependencies"].as_array().unwrap();
+        let verdicts =
+            Vec::from_iter(rows.iter().map(|it| (it["subject"].as_str().unwrap(), it["compatible"].as_bool())));
+        assert_eq!(verdicts, [("c.proto", Some(is_compatible)), ("b.proto", None)]);
+    }
+}
+
+#[test]
 fn a_permanent_deletion_needs_confirmation_and_follows_a_soft_one() {
     let fake = Fake::new([("DELETE /subjects/s?permanent=true", json!([1]))]);
     assert_eq!(run(&fake, &["delete", "s", "--permanent"]).0.unwrap_err().exit, Exit::Usage);
@@ -87,6 +112,53 @@ fn a_permanent_deletion_needs_confirmation_and_follows_a_soft_one() {
 
     run(&fake, &["delete", "s", "--permanent", "--yes"]).0.unwrap();
     assert_eq!(fake.writes(), ["DELETE /subjects/s", "DELETE /subjects/s?permanent=true"]);
+}
+
+#[test]
+fn a_confirmation_alone_deletes_softly() {
+    let fake = Fake::new([("DELETE /subjects/s", json!([1]))]);
+    run(&fake, &["delete", "s", "--yes"]).0.unwrap();
+    assert_eq!(fake.writes(), ["DELETE /subjects/s"]);
+}
+
+#[test]
+fn deleted_versions_are_listed_by_any_registry() {
+    let version = |number: i32| json!({"subject": "s", "version": number, "id": 7, "schema": "{}"});
+    let at_once = Fake::new([
+        ("GET /schemas?deleted=true&subjectPrefix=%3A%2A%3A", json!([version(1), version(2)])),
+        ("GET /schemas", json!([version(2)])),
+    ]);
+    let one_by_one = Fake::new([
+        ("GET /subjects", json!(["s"])),
+        ("GET /subjects/s/versions?deleted=true", json!([1, 2])),
+        ("GET /subjects/s/versions", json!([2])),
+        ("GET /subjects/s/versions/1", version(1)),
+    ]);
+    for fake in [at_once, one_by_one] {
+        let document: Value = run(&fake, &["list", "--deleted", "-o", "json"]).1.parse().unwrap();
+        assert_eq!(document["versions"], json!([{"subject": "s", "version": 1, "id": 7, "type": "AVRO"}]));
+    }
+}
+
+#[test]
+fn nothing_is_deleted_through_an_alias() {
+    let configured = Fake::new([("GET /config/s", json!({"alias": "real"}))]);
+    let hidden = Fake::new([
+        ("GET /config/s", json!({"error_code": 40301})),
+        ("GET /subjects/s/versions/latest", json!({"subject": "real", "version": 1, "id": 1, "schema": "{}"})),
+    ]);
+    for fake in [configured, hidden] {
+        for options in [&[][..], &["--version", "1"][..], &["--permanent", "--yes"][..]] {
+            let failure = run(&fake, &[&["delete", "s"][..], options].concat()).0.unwrap_err();
+            assert!(failure.message.contains("s is an alias of real") && failure.hints[0].contains("--unset alias"));
+        }
+        assert!(fake.writes().is_empty());
+    }
+
+    for alias in ["", "s", ":.:s"] {
+        let fake = Fake::new([("GET /config/s", json!({"alias": alias})), ("DELETE /subjects/s", json!([1]))]);
+        run(&fake, &["delete", "s"]).0.unwrap();
+    }
 }
 
 #[test]
@@ -193,4 +265,14 @@ fn an_import_resumes_and_refuses_an_id_with_another_meaning() {
     assert_eq!(plan(":.eu:b", 4, "{}").unwrap(), 1);
     assert!(plan("b", 4, "{}").unwrap_err().message.contains("id 4 is a schema of a there"));
     assert!(plan("a", 5, "{}").unwrap_err().message.contains("has id 4 there, and id 5 here"));
+}
+
+#[test]
+fn an_import_deletes_nothing_through_an_alias() {
+    let (source, target) = (holding(&[("a", 4, json!({}))]), holding(&[]));
+    source.set("GET /subjects/a/versions?deleted=true", json!([1]));
+    source.set("GET /subjects/a/versions", json!([]));
+    target.set("GET /config/a", json!({"alias": "real"}));
+    let planned = import::plan(&source.registry(), &target.registry()).map(|steps| steps.len());
+    assert!(planned.unwrap_err().message.contains("a is an alias of real"));
 }

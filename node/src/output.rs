@@ -261,7 +261,7 @@ mod tests {
         while !output.0.lock().is_writing {
             std::thread::yield_now();
         }
-        let line = [b'x'; 1023].into_iter().chain([b'\n']).collect::<Vec<u8>>();
+        let line = [b'x'; 1023].into_iter().chain(*b"\n").collect::<Vec<u8>>();
         for _ in 0..WAITING_MAX / line.len() + 7 {
             output.print(&line);
         }

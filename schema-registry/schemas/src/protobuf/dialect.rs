@@ -23,12 +23,14 @@ pub(super) fn arrange_map_entries(messages: &mut [DescriptorProto]) {
         arrange_map_entries(&mut message.nested_type);
 
         let Some(options) = &mut message.options else { continue };
-        options.uninterpreted_option.retain(|option| match (&option.name[..], option.identifier_value().parse()) {
-            ([name], Ok(value)) if name.name_part == "map_entry" && !name.is_extension => {
-                options.map_entry = value.then_some(true);
-                false
+        options.uninterpreted_option.retain(|option| {
+            match (&option.name[..], option.identifier_value().parse::<bool>()) {
+                ([name], Ok(value)) if name.name_part == "map_entry" && !name.is_extension => {
+                    options.map_entry = value.then_some(true);
+                    false
+                }
+                _ => true,
             }
-            _ => true,
         });
     }
 }

@@ -32,5 +32,5 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as name:
         listed = pathlib.Path(name) / "all"
         listed.write_text("\n".join(loaded_classes(listed.parent)) + "\n")
-        subprocess.run(["java", "-Xshare:dump", "-Xlog:disable", f"-XX:SharedClassListFile={listed}",
+        subprocess.run(["java", "-Xshare:dump", "-Xlog:disable", *servers.NATIVE_ACCESS, f"-XX:SharedClassListFile={listed}",
                         f"-XX:SharedArchiveFile={servers.CLASS_ARCHIVE}", "-cp", f"{servers.KAFKA_LIBS}/*"], check=True, timeout=300)

@@ -8,8 +8,8 @@
 #   install.sh --applications   what the quick tier needs, and Flink, Spark, Debezium, PostgreSQL, Spring Kafka and sarama
 #   install.sh --engines        what the quick tier needs, the virtual machine of engines/vm (as root), and Testcontainers
 #
-# As root, it installs missing tools with apt-get. Otherwise it lists them and exits 0, and the tests that need them are skipped.
-# A download that fails is an error.
+# Python, Java, Maven, Node.js and Go must be on the PATH, in the versions below: Debian's are too old. As root, it installs other missing
+# tools with apt-get. It lists what is still missing and exits 0, and the tests that need it are skipped. A download that fails is an error.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 full=false applications=false engines=false
@@ -25,12 +25,21 @@ mkdir -p "$cache"
 cache=$(cd "$cache" && pwd)
 
 has() { command -v "$1" >/dev/null; }
-has_venv() { python3 -c 'import ensurepip, sys; assert sys.version_info >= (3, 11)' 2>/dev/null; }
-# From 1.21 on, Go downloads the toolchain that a module requires.
-has_go() { has go && [ -n "$(go env GOTOOLCHAIN)" ]; }
-# An upgrade of Python breaks the virtual environments that it created.
-is_usable() { "$1/bin/python" -c 'import pip' 2>/dev/null; }
 report() { echo "install.sh: missing: $*" >&2; }
+
+# at_least MAJOR.MINOR COMMAND…: compares the first version number that the command prints.
+at_least() {
+  [[ $("${@:2}" 2>/dev/null) =~ ([0-9]+)(\.([0-9]+))? ]] &&
+    ((BASH_REMATCH[1] * 1000 + ${BASH_REMATCH[3]:-0} >= ${1%.*} * 1000 + ${1#*.}))
+}
+has_python() { at_least 3.15 "$1" --version && "$1" -c "import $2" 2>/dev/null; }
+has_venv() { has_python python3 ensurepip; }
+has_java() { at_least 25.0 javac --version; }
+has_maven() { at_least 3.10 mvn --batch-mode --version; }
+has_node() { at_least 26.0 node --version && has npm; }
+has_go() { at_least 1.27 go version; }
+# An upgrade of Python breaks the virtual environments that it created, or leaves them on the old version.
+is_usable() { has_python "$1/bin/python" pip; }
 
 # A part is done when its stamp holds the checksum of the files that describe it. The stamp is removed before an update,
 # which may be interrupted.
@@ -38,15 +47,20 @@ checksum() { cat "$@" | sha256sum; }
 current() { [ -f "$cache/$1.stamp" ] && [ "$(cat "$cache/$1.stamp")" = "$(checksum "${@:2}")" ]; }
 stamp() { checksum "${@:2}" >"$cache/$1.stamp"; }
 
+toolchains() {
+  has_venv || report "Python 3.15 or later, with venv"
+  has_java || report "JDK 25 or later"
+  has_maven || report "Maven 3.10 or later"
+  has_node || report "Node.js 26 or later, with npm"
+  if $full || $applications || $engines; then has_go || report "Go 1.27 or later"; fi
+}
+
 system_tools() {
   local pair missing=()
-  for pair in kcat:kcat node:nodejs npm:npm mvn:maven javac:default-jdk-headless chromium:chromium openssl:openssl \
-    curl:curl ip:iproute2 unshare:util-linux mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs \
-    strip:binutils systemd-analyze:systemd; do
+  for pair in kcat:kcat chromium:chromium openssl:openssl curl:curl ip:iproute2 unshare:util-linux \
+    mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs strip:binutils systemd-analyze:systemd; do
     PATH=$PATH:/usr/sbin:/sbin has "${pair%:*}" || missing+=("$pair")
   done
-  has_venv || missing+=("python3 (3.11 or later) with venv:python3-venv")
-  if { $full || $applications || $engines; } && ! has go; then missing+=(go:golang-go); fi
   if $full; then for pair in skopeo umoci; do has $pair || missing+=("$pair:$pair"); done; fi
   if $engines; then
     for pair in qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap socat:socat xzcat:xz-utils; do has "${pair%:*}" || missing+=("$pair"); done
@@ -81,7 +95,7 @@ application_jars() {
 }
 
 with_maven() {
-  has mvn && has java || return 0
+  has_java && has_maven || return 0
   jars kafka pom.xml kafka/libs dependency:copy-dependencies
   jars kafka-4.4 pom-kafka-4.4.xml kafka-4.4/libs dependency:copy-dependencies
   jars ecosystem pom-ecosystem.xml ecosystem/libs dependency:copy-dependencies -DexcludeTransitive=true
@@ -128,17 +142,16 @@ node_modules() {
 }
 
 with_npm() {
-  has npm || return 0
+  has_node || return 0
   node_modules npm package.json npm
   if $full; then node_modules serializers-npm serializers/package.json serializers; fi
   if $full; then node_modules azurite stores/package.json azurite; fi
 }
 
 with_go() {
-  $full && has go || return 0
+  $full && has_go || return 0
   if current franz-go "$here"/go/* && [ -d "$cache/franz-go/bin" ]; then return; fi
   rm -f "$cache/franz-go.stamp"
-  has_go || { report "Go 1.21 or later, for franz-go"; return; }
   mkdir -p "$cache/franz-go"
   cd "$cache/franz-go"
   cp "$here"/go/* .
@@ -148,11 +161,10 @@ with_go() {
 }
 
 franz_go_sr() {
-  $full && has go || return 0
+  $full && has_go || return 0
   local sources=("$here"/serializers/{go.mod,main.go})
   if current serializers-go "${sources[@]}" && [ -d "$cache/serializers/bin" ]; then return; fi
   rm -f "$cache/serializers-go.stamp"
-  has_go || { report "Go 1.21 or later, for franz-go's sr"; return; }
   mkdir -p "$cache/serializers/go"
   cd "$cache/serializers/go"
   cp "${sources[@]}" .
@@ -161,8 +173,7 @@ franz_go_sr() {
 }
 
 sarama() {
-  $applications && has go || return 0
-  has_go || { report "Go 1.21 or later, for sarama"; return; }
+  $applications && has_go || return 0
   local module name sources=$here/applications/sarama
   for module in "$sources"/*.mod; do
     name=sarama-$(basename "$module" .mod)
@@ -224,7 +235,7 @@ testcontainers() {
 
 testcontainers_programs() {
   $engines || return 0
-  if has_go; then testcontainers go go build -mod=mod -o start .; else report "Go 1.21 or later, for Testcontainers"; fi
+  if has_go; then testcontainers go go build -mod=mod -o start .; fi
   if has cargo; then testcontainers rust cargo install --quiet --debug --path . --root . --target-dir target; fi
 }
 
@@ -281,9 +292,22 @@ previous_release() {
 semver_checks() {
   $full && has cargo || return 0
   # Optimizing it would take far longer than it runs.
-  CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug --root "$cache/semver" cargo-semver-checks@0.51.0
+  CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked --debug --root "$cache/semver" cargo-semver-checks@0.52.0
 }
 
+class_archive() {
+  [ -d "$cache/kafka/libs" ] && is_usable "$cache/venv" && has_java || return 0
+  # Only the build of the JVM that wrote an archive can read it.
+  if current class-archive <(java --version) && [ -f "$cache/kafka/classes.jsa" ]; then return; fi
+  rm -f "$cache/class-archive.stamp" "$cache/kafka/classes.jsa"
+  if "$cache/venv/bin/python" "$here/class_archive.py"; then
+    stamp class-archive <(java --version)
+  else
+    echo "install.sh: no class archive; JVMs will start more slowly" >&2
+  fi
+}
+
+toolchains
 system_tools
 [ "$*" != --system ] || exit 0
 # Checkouts may share a cache.
@@ -302,7 +326,5 @@ failed=false
 for pid in "${pids[@]}"; do wait "$pid" || failed=true; done
 if $failed; then echo "install.sh: a download or a build failed, see above" >&2; exit 1; fi
 
-if [ ! -f "$cache/kafka/classes.jsa" ] && [ -d "$cache/kafka/libs" ] && [ -x "$cache/venv/bin/python" ] && has java; then
-  "$cache/venv/bin/python" "$here/class_archive.py" || echo "install.sh: no class archive; JVMs will start more slowly" >&2
-fi
+class_archive
 echo "clients ready in $cache"

@@ -17,45 +17,50 @@ ARTIFACTS = pathlib.Path(os.environ.get("RINGLOG_ARTIFACTS", pathlib.Path(__file
 
 #: The Debian package of each program.
 PACKAGES = {
-    "chromium": "chromium", "curl": "curl", "ip": "iproute2", "java": "default-jdk-headless", "javac": "default-jdk-headless", "kcat": "kcat",
-    "keytool": "default-jdk-headless", "mkfs.ext4": "e2fsprogs", "node": "nodejs", "nsenter": "util-linux", "openssl": "openssl",
-    "unshare": "util-linux", "skopeo": "skopeo", "socat": "socat", "systemd-analyze": "systemd", "umoci": "umoci",
+    "chromium": "chromium", "curl": "curl", "ip": "iproute2", "kcat": "kcat", "mkfs.ext4": "e2fsprogs", "nsenter": "util-linux",
+    "openssl": "openssl", "unshare": "util-linux", "skopeo": "skopeo", "socat": "socat", "systemd-analyze": "systemd", "umoci": "umoci",
 }
+
+#: The toolchain of each program that Debian has only in an older version.
+TOOLCHAINS = {"java": "JDK 25", "javac": "JDK 25", "keytool": "JDK 25", "node": "Node.js 26"}
 
 #: What install.sh puts into the cache, by path.
 INSTALLED = {
-    "kafka/libs": "Kafka's jars (Debian package maven, then install.sh)",
-    "kafka-4.4/libs": "the jars of Kafka 4.4 (Debian package maven, then install.sh)",
-    "avro/libs": "the jar of Apache Avro (Debian package maven, then install.sh)",
-    "npm/node_modules": "kafkajs and axe-core (Debian package npm, then install.sh)",
+    "kafka/libs": "Kafka's jars (JDK 25 and Maven 3.10, then install.sh)",
+    "kafka-4.4/libs": "the jars of Kafka 4.4 (JDK 25 and Maven 3.10, then install.sh)",
+    "avro/libs": "the jar of Apache Avro (JDK 25 and Maven 3.10, then install.sh)",
+    "npm/node_modules": "kafkajs and axe-core (Node.js 26, then install.sh)",
     "legacy/venv": "kafka-python 1.4.7 (install.sh)",
     "prometheus/usr/bin": "Prometheus (Debian package prometheus, then install.sh)",
     "minio/bin": "MinIO (micromamba, then install.sh)",
     "seaweedfs/bin": "SeaweedFS (micromamba, then install.sh --full)",
-    "azurite/node_modules": "Azurite (Debian package npm, then install.sh --full)",
-    "legacy/java": "the jars of old clients (Debian package maven, then install.sh)",
-    "legacy/kafka-3": "the jars of Kafka 3.9 (Debian package maven, then install.sh --full)",
+    "azurite/node_modules": "Azurite (Node.js 26, then install.sh --full)",
+    "legacy/java": "the jars of old clients (JDK 25 and Maven 3.10, then install.sh)",
+    "legacy/kafka-3": "the jars of Kafka 3.9 (JDK 25 and Maven 3.10, then install.sh --full)",
     "legacy/burrow/usr/bin": "Burrow (Debian package burrow, then install.sh --full)",
     "deployment/bin": "Helm, Kubernetes' control plane, Docker Compose and actionlint (micromamba, then install.sh)",
     "kubernetes/bin": "kubernetes-validate (install.sh)",
     "released/19c43844/ringlog": "release 0.2 (a clone with its history, then install.sh --full)",
     "released/884f4a16/ringlog": "release 0.3 (a clone with its history, then install.sh --full)",
     "released/09e0ba73/ringlog": "release 0.4 (a clone with its history, then install.sh --full)",
-    "franz-go/bin": "franz-go (Go 1.21 or later, then install.sh --full)",
-    "serializers/node_modules": "Confluent's JavaScript serializers (Debian package npm, then install.sh --full)",
-    "serializers/bin": "franz-go's sr (Go 1.21 or later, then install.sh --full)",
+    "franz-go/bin": "franz-go (Go 1.27, then install.sh --full)",
+    "serializers/node_modules": "Confluent's JavaScript serializers (Node.js 26, then install.sh --full)",
+    "serializers/bin": "franz-go's sr (Go 1.27, then install.sh --full)",
     **{f"testcontainers/{name}": f"Testcontainers for {name.title()} (install.sh --engines)" for name in ("java", "go", "rust")},
     "applications/postgresql/bin": "PostgreSQL (micromamba, then install.sh --applications)",
-    **{f"applications/{name}": f"the jars of {name} (Debian package maven, then install.sh --applications)"
+    **{f"applications/{name}": f"the jars of {name} (JDK 25 and Maven 3.10, then install.sh --applications)"
        for name in ("debezium", "flink-1", "flink-2", "spark", "spring")},
-    **{f"applications/sarama-{version}/client": f"sarama {version} (Go 1.21 or later, then install.sh --applications)"
-       for version in ("1.45.2", "1.62.0")},
+    **{f"applications/sarama-{version}/client": f"sarama {version} (Go 1.27, then install.sh --applications)"
+       for version in ("1.45.2", "1.63.0")},
 }
 
 
 def program(name: str) -> str:
     """The path of a program."""
-    return shutil.which(name) or pytest.skip(f"needs {name} (Debian package {PACKAGES[name]})")
+    if path := shutil.which(name):
+        return path
+    source = TOOLCHAINS.get(name) or f"Debian package {PACKAGES[name]}"
+    pytest.skip(f"needs {name} ({source})")
 
 
 def installed(name: str) -> pathlib.Path:

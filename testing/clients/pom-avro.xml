@@ -6,6 +6,6 @@
   <packaging>pom</packaging>
   <!-- The reference for the schema registry's Avro. It uses Jackson and SLF4J from Kafka's jars (pom.xml). -->
   <dependencies>
-    <dependency><groupId>org.apache.avro</groupId><artifactId>avro</artifactId><version>1.12.1</version></dependency>
+    <dependency><groupId>org.apache.avro</groupId><artifactId>avro</artifactId><version>1.12.2</version></dependency>
   </dependencies>
 </project>

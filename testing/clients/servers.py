@@ -27,8 +27,11 @@ ECOSYSTEM_LIBS = CACHE / "ecosystem" / "libs"
 #: Where the jars of each release are in the cache.
 RELEASES = {"4.3.1": "kafka/libs", "4.4.0": "kafka-4.4/libs"}
 CLASS_ARCHIVE = CACHE / "kafka" / "classes.jsa"
+#: Without these, the JVM warns on standard error about the JNI and the sun.misc.Unsafe of Kafka's codecs.
+NATIVE_ACCESS = ["--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"]
 #: A JVM that starts cheaply. The archive counts only where Kafka's jars come first on the class path.
-JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xlog:disable", f"-XX:SharedArchiveFile={CLASS_ARCHIVE}"]
+JAVA = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-Xlog:disable", *NATIVE_ACCESS,
+        f"-XX:SharedArchiveFile={CLASS_ARCHIVE}"]
 #: Without these, a node takes the fixed ports 9404 and 9644 of the machine.
 HTTP_PORTS = {"metrics.listener": "127.0.0.1:0", "admin.listener": "127.0.0.1:0"}
 

@@ -26,16 +26,16 @@ jobs:
     timeout-minutes: 90
     container:
       # The image's base files come from this distribution's packages.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and mount file systems.
       options: --privileged
       # The container's own root is an overlay, which the tests' overlays should not be stacked on.
       volumes: ["/tmp"]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
           generate-run-shell: false
@@ -50,14 +50,14 @@ jobs:
           RINGLOG_SKIPS: /tmp/skips
         run: |
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends iproute2 kcat python3-venv skopeo systemd umoci
-          python3 -m venv .cache/venv
+          apt-get install -y -qq --no-install-recommends iproute2 kcat skopeo systemd umoci
+          micromamba create -y -q -p "$PWD/.cache/venv" --override-channels -c conda-forge python=3.15 pip
           .cache/venv/bin/pip install --quiet --requirement testing/clients/requirements.txt
           .cache/venv/bin/pytest testing/clients/test_artifacts.py
           # A skipped test has checked nothing.
           test ! -s "$RINGLOG_SKIPS"
 
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.architecture }}
           path: target/release-artifacts/
@@ -74,7 +74,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           path: built
 

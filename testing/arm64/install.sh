@@ -16,5 +16,7 @@ fi
 
 if [ -d "$(rustc --print target-libdir --target $target)" ] || [ -f "$directory/installed" ] || ! has micromamba; then exit 0; fi
 rm -rf "$directory"
-micromamba create -y -q -p "$directory" --override-channels -c conda-forge "rust=$version" "rust-std-$target=$version" >/dev/null
-touch "$directory/installed"
+# conda-forge gets a Rust release later than rustup does.
+if micromamba create -y -q -p "$directory" --override-channels -c conda-forge "rust=$version" "rust-std-$target=$version" >/dev/null; then
+  touch "$directory/installed"
+fi

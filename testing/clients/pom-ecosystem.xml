@@ -5,7 +5,7 @@
   <version>1</version>
   <packaging>pom</packaging>
   <!-- What stands on Kafka's clients: Connect's file connectors, Streams with its store and its smoke test, the metadata shell; and what makes them tell what they do.
-       Without their dependencies: those are among Kafka's own jars (pom.xml). -->
+       Without their dependencies: those are among Kafka's own jars (pom.xml). JLine, RocksDB and SLF4J have the versions that those jars need. -->
   <dependencies>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-file</artifactId><version>4.3.1</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>4.3.1</version></dependency>

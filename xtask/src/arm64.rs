@@ -33,7 +33,8 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
 
     skipped::unless_met("arm64", &TOOLS, || {
         let Some(toolchain) = toolchain(&conda) else {
-            return skipped::record("arm64", &format!("needs `rustup target add {TARGET}`, or micromamba"));
+            let reason = format!("needs `rustup target add {TARGET}`, or micromamba and conda-forge's Rust {version}");
+            return skipped::record("arm64", &reason);
         };
         let directory = root.join(std::env::var_os(TARGET_DIR).unwrap_or_else(|| "target/arm64".into()));
         step("cross build", || build(root, &toolchain, &directory))?;

@@ -16,11 +16,9 @@ const PARALLEL: &[&str] =
     &["-n", "4", "--dist", "loadgroup", "--no-loadscope-reorder", "--max-worker-restart=0", "--durations", "25"];
 
 const JAVA: &[Need] = &[
-    Need::Program { name: "javac", package: "default-jdk-headless" },
+    Need::Program { name: "javac", package: "openjdk-25-jdk-headless" },
     Need::Program { name: "mvn", package: "maven" },
 ];
-const NODE: &[Need] =
-    &[Need::Program { name: "node", package: "nodejs" }, Need::Program { name: "npm", package: "npm" }];
 
 /// Installs the clients of both tiers into `.cache/`, except for the applications.
 pub(crate) fn install(root: &Path) -> Result<(), String> {
@@ -46,11 +44,13 @@ pub(crate) fn lint(root: &Path) -> Result<(), String> {
 
 /// Lints the console's page, and checks its types.
 pub(crate) fn lint_page(root: &Path) -> Result<(), String> {
-    let tool = |name: &str| root.join(".cache/npm/node_modules/.bin").join(name).display().to_string();
-    skipped::unless_met("oxlint and tsc", NODE, || {
-        run(root, &tool("oxlint"), &["--deny-warnings", "tools/console/page"], &[])?;
-        run(root, &tool("tsc"), &["--project", "tools/console"], &[])
-    })
+    let tools = root.join(".cache/npm/node_modules/.bin");
+    if !tools.exists() {
+        return skipped::record("oxlint and tsc", "needs Node.js 26 with npm, then `cargo xtask install`");
+    }
+    let tool = |name: &str| tools.join(name).display().to_string();
+    run(root, &tool("oxlint"), &["--deny-warnings", "tools/console/page"], &[])?;
+    run(root, &tool("tsc"), &["--project", "tools/console"], &[])
 }
 
 pub(crate) fn validate_schema(root: &Path) -> Result<(), String> {
@@ -132,10 +132,7 @@ fn pytest(root: &Path, binary: &Path, args: &[&[&str]]) -> Result<(), String> {
 fn python(root: &Path, module: &str, args: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
     let python = root.join(".cache/venv/bin/python");
     if !python.exists() {
-        return skipped::record(
-            module,
-            "needs Python 3 with venv (Debian package python3-venv), then `cargo xtask install`",
-        );
+        return skipped::record(module, "needs Python 3.15 with venv, then `cargo xtask install`");
     }
     run(root, &python.display().to_string(), &[&["-m", module], args].concat(), env)
 }

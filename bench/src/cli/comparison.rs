@@ -200,7 +200,7 @@ impl Compare {
         let only_java = !plan.scenarios.is_empty() && plan.scenarios.iter().all(Scenario::needs_java_clients);
         if plan.peers.contains(&Peer::Kafka) || only_java {
             measure::check_exists(&tools.kafka_libs, "`cargo xtask install` fetches Kafka 4.3.1")?;
-            preflight::check_program("java", "-version", "a JDK, version 17 or later")?;
+            preflight::check_program("java", "-version", "a JDK, version 25 or later")?;
         }
         if plan.peers.contains(&Peer::Nats) {
             measure::check_exists(&tools.nats, "`cargo xtask install-peers` builds it")?;

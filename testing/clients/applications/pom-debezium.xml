@@ -6,6 +6,6 @@
   <packaging>pom</packaging>
   <!-- A plugin for the Connect worker of ../pom.xml. PostgreSQL's version is in conda.txt. -->
   <dependencies>
-    <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>3.7.1.Final</version></dependency>
+    <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>3.8.0.Final</version></dependency>
   </dependencies>
 </project>

@@ -54,7 +54,7 @@ class Client(Background):
 
 @pytest.mark.parametrize("library", ["kafkajs", "sarama"])
 def test_a_batch_whose_leader_is_killed_before_acknowledging_it_is_stored_once(library, tmp_path):
-    line = kafkajs("--retries", "1000") if library == "kafkajs" else sarama("1.62.0")
+    line = kafkajs("--retries", "1000") if library == "kafkajs" else sarama("1.63.0")
     with ProxiedCluster(tmp_path) as cluster:
         cluster.start_with("out")
         with Client(tmp_path, [*line, "--consume", "out"], cluster.servers) as client:
@@ -111,7 +111,7 @@ def test_kafkajs_writes_to_partitions_that_have_expired_its_producer_id(mode, tm
         assert (client.reported("failed"), differences(stored, client.reported("acknowledged"))) == ([], {})
 
 
-@pytest.mark.parametrize("version", ["1.45.2", "1.62.0"])
+@pytest.mark.parametrize("version", ["1.45.2", "1.63.0"])
 def test_sarama_reports_only_stored_records_as_written_after_an_outage_and_an_oversized_record(version, tmp_path):
     """A failed record makes sarama 1.45 start a new epoch. It retries the waiting records there with their old sequences, and then
     numbers new ones from 0. It would take DUPLICATE_SEQUENCE_NUMBER for success, so these need OUT_OF_ORDER_SEQUENCE_NUMBER."""

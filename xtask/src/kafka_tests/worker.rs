@@ -61,6 +61,8 @@ impl Launcher {
             .args(["-ea", "-Xms128m", "-Xmx2g", "-XX:ReservedCodeCacheSize=128m", "-XX:+ExitOnOutOfMemoryError"])
             // The default on two cores is a thread per async task, which Kafka's leak check reports if a cluster stops within 10 ms.
             .arg("-Djava.util.concurrent.ForkJoinPool.common.parallelism=4")
+            // Kafka's codecs and RocksDB use both, and the JVM's warnings would land in the output that tests capture.
+            .args(["--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"])
             .args(["-Duser.language=en", "-Duser.country=US"])
             .arg("-Dlog4j2.configurationFile=kafka-tests-log4j2.properties")
             .arg(format!("-javaagent:{}", harness.mockito_agent()?.display()))

@@ -92,7 +92,7 @@ impl Drop for Controller {
 
 /// Whether Kafka can run here. Records a skip if it cannot.
 pub(super) fn is_available() -> bool {
-    if !skips::require(skips::Need::Program { name: "java", package: "default-jdk-headless" }) {
+    if !skips::require(skips::Need::Program { name: "java", package: "openjdk-25-jdk-headless" }) {
         return false;
     }
     let has_jars = CLASS_PATH.iter().all(|entry| cache().join(entry.trim_end_matches('*')).exists());

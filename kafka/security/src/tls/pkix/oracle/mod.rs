@@ -44,7 +44,7 @@ const STRICTER: &[&str] = &[
 
 #[test]
 fn chains_are_judged_as_in_java() {
-    if !skips::require(Need::Program { name: "javac", package: "default-jdk-headless" }) {
+    if !skips::require(Need::Program { name: "javac", package: "openjdk-25-jdk-headless" }) {
         return;
     }
     let rows = table::rows();

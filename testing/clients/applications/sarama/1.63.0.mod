@@ -1,0 +1,5 @@
+module client
+
+go 1.27.0
+
+require github.com/IBM/sarama v1.63.0

@@ -245,6 +245,10 @@ def test_tls_and_sasl_on_one_broker(network, page):
     restart(host, tls)
     topics = page.take("topics list")
     assert connect(host, topics, trust) == 0
+    # Python's default context verifies strictly, and rejects a CA without keyUsage.
+    handshake = ("import socket, ssl; "
+                 "ssl.create_default_context(cafile='ca.pem').wrap_socket(socket.create_connection(('localhost', 9092)), server_hostname='localhost')")
+    host.run(shlex.join([sys.executable, "-c", handshake]))
 
     terminal.run("CN=alice")
     mtls, alice = tls | properties(page.take("ssl.client.auth")), trust | properties(page.take("alice.pem"))

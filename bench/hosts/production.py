@@ -64,7 +64,7 @@ class Window(NamedTuple):
 class Traffic:
     """The running `Traffic.java`."""
 
-    def __init__(self, nodes: clusters.Cluster, process: "subprocess.Popen[str]", rate: int) -> None:
+    def __init__(self, nodes: clusters.Cluster, process: subprocess.Popen[str], rate: int) -> None:
         self.nodes, self.process, self.rate = nodes, process, rate
 
     def sample(self) -> dict[str, dict[str, float]]:

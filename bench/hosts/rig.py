@@ -86,7 +86,7 @@ class DiskCap:
     def __init__(self) -> None:
         self.path = pathlib.Path(f"/sys/fs/cgroup/blkio/ringlog-bench-{os.getpid()}")
 
-    def __enter__(self) -> "DiskCap":
+    def __enter__(self) -> DiskCap:
         self.path.mkdir()
         return self
 

@@ -4,15 +4,12 @@ Each call keeps its AdminClient in a variable: one that is collected abandons it
 """
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import kafka
 import kafka.admin
 import servers
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
-
-T = TypeVar("T")
 
 
 def make_topic(broker: servers.Broker, name: str, partitions: int, configs: dict | None = None) -> None:
@@ -53,7 +50,7 @@ def delete_records(client: dict, topic: str, partition: int, offset: int, second
     return deleted.result(seconds).low_watermark
 
 
-def retrying(call: Callable[[], T], codes: list[int], seconds: float, every: float) -> T:
+def retrying[T](call: Callable[[], T], codes: list[int], seconds: float, every: float) -> T:
     """Repeats a call of librdkafka while it fails with one of these error codes."""
     end = time.monotonic() + seconds
     while True:

@@ -77,7 +77,7 @@ class StoreServer(Background):
             wait_for(is_ready, START_S, what=f"the start of {type(self).__name__}")
             on_failure.pop_all()
 
-    def new_bucket(self) -> "S3Bucket | AzureContainer":
+    def new_bucket(self) -> S3Bucket | AzureContainer:
         return S3Bucket(self.address, f"bucket-{next(self.numbers)}").create()
 
 
@@ -115,7 +115,7 @@ class Azurite(StoreServer):
                 "--blobPort", str(self.port), "--inMemoryPersistence", "--disableTelemetry", "--silent"]
         self._start(line, {"AZURITE_ACCOUNTS": f"{AZURE_ACCOUNT}:{AZURE_KEY}"}, lambda: azure_request(self.address, "GET", "", {"comp": "list"}))
 
-    def new_bucket(self) -> "AzureContainer":
+    def new_bucket(self) -> AzureContainer:
         container = AzureContainer(self.address, f"bucket-{next(self.numbers)}")
         assert azure_request(self.address, "PUT", container.name, {"restype": "container"}).status == 201
         return container
@@ -149,7 +149,7 @@ class S3Bucket:
                          "remote.log.storage.region": REGION, "remote.log.storage.access.key.id": ACCESS_KEY,
                          "remote.log.storage.secret.access.key": SECRET_KEY}
 
-    def create(self) -> "S3Bucket":
+    def create(self) -> S3Bucket:
         self._call("PUT", "")
         return self
 

@@ -74,7 +74,7 @@ class Node(Background):
         return self.spawn(self.line())
 
     @contextlib.contextmanager
-    def started(self, settings: dict) -> Iterator["Node"]:
+    def started(self, settings: dict) -> Iterator[Node]:
         """Runs as a single node until the `with` ends."""
         self.configure(settings)
         try:

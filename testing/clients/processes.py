@@ -4,14 +4,13 @@ import pathlib
 import subprocess
 import time
 from collections.abc import Callable
-from typing import Self, TypeVar
+from typing import Self
 
-T = TypeVar("T")
 #: A start or a stop flushes many files, so it takes as long as the disk does. Only a hang reaches this.
 START_S = 180
 
 
-def wait_for(condition: Callable[[], T], seconds: float = 90, every: float = 0.1, what: str = "it") -> T:
+def wait_for[T](condition: Callable[[], T], seconds: float = 90, every: float = 0.1, what: str = "it") -> T:
     """Until `condition()` is true, which it returns."""
     end = time.monotonic() + seconds
     while True:

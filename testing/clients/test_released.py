@@ -28,8 +28,6 @@ def archives(*kinds):
 
 def unpack(archive, into):
     with tarfile.open(RELEASED / archive) as packed:
-        # Debian 12's Python has no filters.
-        packed.extraction_filter = getattr(tarfile, "data_filter", None)
         packed.extractall(into)
 
 

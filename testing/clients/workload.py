@@ -24,7 +24,7 @@ STAGING_RECORDS, STAGING_PADDING = 48, "x" * 65_000
 class Workload:
     """The topic `events` grows, `staging` is deleted and recreated, `table` is compacted, and the group `billing` advances."""
 
-    host: "Host"
+    host: Host
     #: Added to every command: the cluster's address and credentials.
     options: str = ""
     round: int = 0

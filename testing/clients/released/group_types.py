@@ -21,7 +21,7 @@ JOBS = 10
 FINISHED = {0: AcknowledgeType.ACCEPT, 1: AcknowledgeType.ACCEPT, 4: AcknowledgeType.ACCEPT, 7: AcknowledgeType.REJECT}
 
 
-def populate(cluster: "Deployed") -> int:
+def populate(cluster: Deployed) -> int:
     """Returns the epoch of the streams member."""
     cluster.create("jobs", 1, len(cluster.nodes))
     assert cluster.write("jobs", [b"job %d" % n for n in range(JOBS)]) == []
@@ -45,16 +45,16 @@ def populate(cluster: "Deployed") -> int:
     return epoch
 
 
-def state(cluster: "Deployed") -> dict:
+def state(cluster: Deployed) -> dict:
     return {"start offsets": start_offsets(cluster), "streams members": streams_group(cluster, "--members", "--verbose").split()}
 
 
-def start_offsets(cluster: "Deployed") -> list[list[str]]:
+def start_offsets(cluster: Deployed) -> list[list[str]]:
     rows = map(str.split, cluster.run("kafka-share-groups", "--describe", "--group", "workers").splitlines())
     return [row[:4] for row in rows if row[:1] == ["workers"]]
 
 
-def resume(cluster: "Deployed", member_epoch: int) -> None:
+def resume(cluster: Deployed, member_epoch: int) -> None:
     """The streams member keeps its epoch. Only the released jobs are delivered again, and their deliveries are still counted."""
     assert heartbeat(cluster, member_epoch) == member_epoch
 
@@ -75,17 +75,17 @@ def resume(cluster: "Deployed", member_epoch: int) -> None:
     assert found == expected, found
 
 
-def worker(cluster: "Deployed") -> ShareConsumer:
+def worker(cluster: Deployed) -> ShareConsumer:
     consumer = ShareConsumer({**cluster.client, "group.id": "workers", "share.acknowledgement.mode": "explicit"})
     consumer.subscribe(["jobs"])
     return consumer
 
 
-def streams_group(cluster: "Deployed", *options: str) -> str:
+def streams_group(cluster: Deployed, *options: str) -> str:
     return cluster.run("kafka-streams-groups", "--describe", "--group", "counter", *options)
 
 
-def heartbeat(cluster: "Deployed", epoch: int) -> int:
+def heartbeat(cluster: Deployed, epoch: int) -> int:
     """Sends a StreamsGroupHeartbeat to the coordinator, and returns the member's new epoch. Epoch 0 joins."""
     def text(value: str) -> bytes:
         return bytes([len(value) + 1]) + value.encode()

@@ -34,7 +34,7 @@ def settings(home: pathlib.Path) -> dict:
     return {**SETTINGS, **Directory(home / "bucket").settings, LISTENER: f"127.0.0.1:{servers.free_port()}"}
 
 
-def populate(cluster: "Deployed") -> None:
+def populate(cluster: Deployed) -> None:
     factor = len(cluster.nodes)
     cluster.run("kafka-configs", "--alter", "--user", USER, "--add-config", f"SCRAM-SHA-256=[password={PASSWORD}]")
 
@@ -71,7 +71,7 @@ def populate(cluster: "Deployed") -> None:
     wait_for(lambda: is_offloaded(cluster), what="the offload")
 
 
-def state(cluster: "Deployed") -> dict:
+def state(cluster: Deployed) -> dict:
     """What a restore brings back too."""
     api = registry(cluster)
     return {
@@ -84,12 +84,12 @@ def state(cluster: "Deployed") -> dict:
     }
 
 
-def is_offloaded(cluster: "Deployed") -> bool:
+def is_offloaded(cluster: Deployed) -> bool:
     """Whether the first records of "tiered" are on no node's disk."""
     return all(tiered.segments(node.data, "tiered") == [OFFLOADED_RECORDS] for node in cluster.nodes)
 
 
-def resume(cluster: "Deployed") -> None:
+def resume(cluster: Deployed) -> None:
     """Compacted records have not come back, no schema id is reused, and uploads continue the stored manifest."""
     assert [it["key"] for it in cluster.records("compacted")] == list("cabde")
     register_new_schema(cluster)
@@ -100,13 +100,13 @@ def resume(cluster: "Deployed") -> None:
     assert tiered.read(cluster.client, "tiered", end) == list(range(end))
 
 
-def register_new_schema(cluster: "Deployed") -> None:
+def register_new_schema(cluster: Deployed) -> None:
     api = registry(cluster)
     highest = max(it["id"] for it in api.get("/schemas"))
     assert api.register("new", record("New", field="long")) > highest
 
 
-def await_backup(cluster: "Deployed") -> None:
+def await_backup(cluster: Deployed) -> None:
     """Waits for a restore point that was begun after this call."""
     now = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime())
 
@@ -118,6 +118,6 @@ def await_backup(cluster: "Deployed") -> None:
     wait_for(is_newer, every=0.5, what="a restore point")
 
 
-def registry(cluster: "Deployed") -> Api:
+def registry(cluster: Deployed) -> Api:
     [address] = re.findall(rf"(?m)^{LISTENER}=(.*)", cluster[1].file.read_text())
     return Api(f"http://{address}", authorization="Basic " + base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode())

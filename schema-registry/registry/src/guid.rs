@@ -1,26 +1,32 @@
 //! The digests of a schema. Equal digests do not prove equal contents.
 //!
 //! A GUID is an MD5 of the stored content. With metadata or rules there are two: Confluent digests their values, and 0.4
-//! digested their JSON. A record's header can hold either, so both resolve. Responses have Confluent's for a new schema,
-//! whose record states it as `guid` so that 0.4 agrees, and that of 0.4 for a record that states none.
+//! digested their JSON. A record's header can hold either, so both resolve. Responses have Confluent's, unless the id
+//! dates from 0.4. A new record states it as `guid`, so that 0.4 agrees.
 
 use crate::attributes;
+use crate::ids::Mark;
 use crate::json::{Json, find};
-use crate::record::Content;
+use crate::record::{Content, Version};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use md5::{Digest, Md5};
 use schemas::wire::parse_guid;
 
-/// The GUID for responses and the other ones, given the remaining members of the record.
+/// The GUID for responses. Producers put it in headers, so Confluent must still know it after a switch back.
+pub(crate) fn in_response(version: &Version, mark: &Mark) -> [u8; 16] {
+    if mark.is_legacy(version.id) || find(&version.unknown, "guid").is_some() {
+        return version.guid;
+    }
+    stated_digest(&version.unknown).or_else(|| to_state(&version.content)).unwrap_or(version.guid)
+}
+
+/// The GUID that 0.4 responds with and the other ones, given the remaining members of the record.
 pub(crate) fn all(content: &Content, members: &[(String, Json)]) -> ([u8; 16], Box<[[u8; 16]]>) {
-    let text = |name: &str| find(members, name).and_then(Json::as_str);
     let derived = of_text(content);
-    let guid = text("guid").and_then(parse_guid).unwrap_or(derived);
-    // Confluent states the digest if it has encrypted sensitive metadata.
-    let md5 = text("md5").and_then(|it| BASE64_STANDARD.decode(it).ok()?.try_into().ok());
+    let guid = find(members, "guid").and_then(Json::as_str).and_then(parse_guid).unwrap_or(derived);
 
     let mut others = Vec::new();
-    for other in [Some(derived), to_state(content), md5].into_iter().flatten() {
+    for other in [Some(derived), to_state(content), stated_digest(members)].into_iter().flatten() {
         if other != guid && !others.contains(&other) {
             others.push(other);
         }
@@ -52,6 +58,11 @@ pub(crate) fn fingerprint(content: &Content, identity: &str) -> [u8; 16] {
         md5.update(nested.to_string().as_bytes());
     }
     md5.finalize().into()
+}
+
+/// Confluent states the digest if it has encrypted sensitive metadata, and keeps it when it rewrites a record.
+fn stated_digest(members: &[(String, Json)]) -> Option<[u8; 16]> {
+    BASE64_STANDARD.decode(find(members, "md5")?.as_str()?).ok()?.try_into().ok()
 }
 
 fn start(content: &Content, text: &str) -> Md5 {

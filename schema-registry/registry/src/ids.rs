@@ -31,6 +31,8 @@ pub(crate) struct Mark {
     pub(crate) floor: i32,
     /// The highest id that each context has had.
     pub(crate) highest: BTreeMap<String, i32>,
+    /// The highest id, in any context, when 0.4 last wrote. A mark of 0.4 lacks it.
+    legacy_id_max: Option<i32>,
 }
 
 impl Mark {
@@ -40,13 +42,25 @@ impl Mark {
             history: find(members, "history").and_then(Json::as_str).map(str::to_owned),
             floor: find(members, "floor").and_then(as_i32).unwrap_or(0),
             highest: highest.iter().filter_map(|(context, id)| Some((context.clone(), as_i32(id)?))).collect(),
+            legacy_id_max: find(members, "legacyIdMax").and_then(as_i32),
         }
     }
 
     pub(crate) fn json(&self) -> Json {
         let highest = object(self.highest.iter().map(|(context, id)| (context.as_str(), number(*id))));
         let history = self.history.as_deref().map_or(Json::Null, string);
-        object([("history", history), ("floor", number(self.floor)), ("highest", highest)])
+        let legacy_id_max = number(self.legacy_id_max.unwrap_or(0));
+        object([
+            ("history", history),
+            ("floor", number(self.floor)),
+            ("highest", highest),
+            ("legacyIdMax", legacy_id_max),
+        ])
+    }
+
+    /// Whether 0.4 may have assigned the id, or taken it over. A record alone does not tell 0.4 from Confluent.
+    pub(crate) fn is_legacy(&self, id: i32) -> bool {
+        self.legacy_id_max.is_some_and(|max| id <= max)
     }
 
     pub(crate) fn raise(&mut self, context: &str, id: i32) {
@@ -60,6 +74,8 @@ impl Mark {
         for (context, id) in &newer.highest {
             self.raise(context, *id);
         }
+        // A mark lacks the id of its own batch, which has already raised this one.
+        self.legacy_id_max = newer.legacy_id_max.or_else(|| self.highest.values().copied().max());
         (self.history, self.floor) = (newer.history, self.floor.max(newer.floor));
     }
 
@@ -103,7 +119,7 @@ impl Mark {
         let is_stored = stored_digest == digest && stored > known;
         let floor = if is_stored { stored } else { known.max(stored).saturating_add(ID_BLOCK) };
 
-        let mark = Mark { history: history.map(str::to_owned), floor, highest: self.highest.clone() };
+        let mark = Mark { history: history.map(str::to_owned), floor, ..self.clone() };
         Some((mark, format!("{floor} {digest}")))
     }
 }

@@ -90,7 +90,7 @@ pub(crate) struct Version {
     pub(crate) number: i32,
     pub(crate) id: i32,
     pub(crate) content: Arc<Content>,
-    /// The GUID in responses.
+    /// The GUID that its record states, or else that 0.4 derives. See [`guid::in_response`].
     pub(crate) guid: [u8; 16],
     /// The GUIDs that another registry or release has for it. Empty for most.
     pub(crate) other_guids: Box<[[u8; 16]]>,

@@ -8,7 +8,7 @@ use crate::parser::Parser;
 use crate::record::{Content, Version};
 use crate::request::{Query, Selector};
 use crate::state::State;
-use crate::subject;
+use crate::{guid, subject};
 use schemas::wire::format_guid;
 
 /// All that a response or a decision depends on, apart from the route.
@@ -109,7 +109,7 @@ impl<'a> View<'a> {
         if self.query.text("format").is_some() {
             json::set(&mut members, "schema", Json::String(self.text(version)?));
         }
-        members.push(("guid".to_owned(), string(&format_guid(version.guid))));
+        members.push(("guid".to_owned(), string(&format_guid(guid::in_response(version, &self.state.mark)))));
         Ok(members)
     }
 

@@ -21,13 +21,13 @@ fn records_have_confluents_format_and_only_a_write_creates_the_topic() {
         ],
     );
     let mark_key = r#"{"keytype":"NOOP","subject":"__ringlog_ids","magic":0}"#;
-    let mark = (mark_key, r#"{"history":null,"floor":0,"highest":{".":1}}"#);
+    let mark = (mark_key, r#"{"history":null,"floor":0,"highest":{".":1},"legacyIdMax":0}"#);
     let expected = [
         (
             r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#,
             r#"{"subject":"s","version":1,"id":1,"schema":"\"int\"","deleted":false}"#,
         ),
-        (mark_key, r#"{"history":null,"floor":0,"highest":{}}"#),
+        (mark_key, r#"{"history":null,"floor":0,"highest":{},"legacyIdMax":0}"#),
         (r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, r#"{"compatibilityLevel":"BACKWARD","normalize":true}"#),
         mark,
         (r#"{"keytype":"DELETE_SUBJECT","subject":"s","magic":0}"#, r#"{"subject":"s","version":1}"#),

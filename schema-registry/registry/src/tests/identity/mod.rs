@@ -27,3 +27,17 @@ fn id_of(node: &Registry, line: &str, body: &Value) -> Option<i64> {
 fn proto(text: &str) -> Value {
     json!({ "schemaType": "PROTOBUF", "schema": text })
 }
+
+/// Writes a version as another registry or release would, and lets Ringlog take over.
+fn produce_version(cluster: &Cluster, text: &str) {
+    let value: Value = serde_json::from_str(text).unwrap();
+    let key = json!({ "keytype": "SCHEMA", "subject": value["subject"], "version": value["version"], "magic": 1 });
+    cluster.world().produce(&key.to_string(), Some(text));
+    cluster.world().access.is_marked = true;
+}
+
+/// Ends a batch as 0.4 does.
+fn produce_old_mark(cluster: &Cluster, highest: &Value) {
+    let value = json!({ "history": null, "floor": 0, "highest": highest });
+    cluster.world().produce(r#"{"keytype":"NOOP","subject":"__ringlog_ids","magic":0}"#, Some(&value.to_string()));
+}

@@ -19,11 +19,9 @@ const CONTEXT_KEY: &str = r#"{"keytype":"CONTEXT","tenant":"default","context":"
 fn upgraded() -> Cluster {
     let cluster = Cluster::default();
     for text in OLD_VALUES {
-        let value: Value = serde_json::from_str(text).unwrap();
-        let key = json!({ "keytype": "SCHEMA", "subject": value["subject"], "version": value["version"], "magic": 1 });
-        cluster.world().produce(&key.to_string(), Some(text));
+        produce_version(&cluster, text);
     }
-    cluster.world().access.is_marked = true;
+    produce_old_mark(&cluster, &json!({ ".": 2 }));
     cluster
 }
 
@@ -61,6 +59,39 @@ fn a_new_schema_with_metadata_has_confluents_guid_and_states_it() {
     }
     let values = cluster.world().texts().into_iter().filter_map(|it| it.1);
     assert_eq!(values.filter(|it| it.contains(&format!(r#""guid":"{CONFLUENTS_GUID}""#))).count(), 2);
+}
+
+#[test]
+fn a_schema_that_confluent_stored_keeps_its_guid_through_writes_and_compaction() {
+    let body = with_metadata(r#"{"properties":{"a":"2","z":"1"}}"#);
+    let value = with(with(with(body.clone(), "subject", json!("c")), "version", json!(1)), "id", json!(3));
+    let expected = Ok(json!({ "id": 3, "guid": CONFLUENTS_GUID }));
+    for cluster in [Cluster::default(), upgraded()] {
+        produce_version(&cluster, &value.to_string());
+        for line in ["POST /subjects/c", "POST /subjects/copy/versions", "POST /subjects/c", "POST /subjects/copy"] {
+            check(&cluster.node(), &[(line, body.clone(), expected.clone())]);
+            cluster.world().compact();
+        }
+    }
+}
+
+#[test]
+fn a_digest_that_confluent_states_is_the_guid() {
+    let cluster = Cluster::default();
+    let value = r#"{"subject":"c","version":1,"id":1,"md5":"AAAAAAAAAAAAAAAAAAAAAQ==","schema":"\"int\""}"#;
+    produce_version(&cluster, value);
+    let guid = json!({ "guid": "00000000-0000-0000-0000-000000000001" });
+    check(&cluster.node(), &[("GET /subjects/c/versions/1", NONE, Ok(guid))]);
+}
+
+#[test]
+fn the_last_id_of_the_previous_release_keeps_its_guid_through_writes_and_compaction() {
+    let cluster = Cluster::default();
+    produce_version(&cluster, OLD_VALUES[2]);
+    produce_old_mark(&cluster, &json!({}));
+    check(&cluster.node(), &[("POST /subjects/t/versions", record(&[]), id(1))]);
+    cluster.world().compact();
+    check(&cluster.node(), &[("GET /subjects/:.x:m/versions/1", NONE, Ok(json!({ "guid": OLD_GUID })))]);
 }
 
 #[test]

@@ -122,7 +122,31 @@ impl<'a> Candidate<'a> {
                 _ => {}
             }
         }
-        best.map(|(_, version)| version)
+        best.map(|(_, version)| version).or_else(|| self.find_lossy(versions))
+    }
+
+    /// The version that Confluent stored for this descriptor, without its custom options.
+    ///
+    /// A registration finds it too. Otherwise a producer of an older version would add that again, which may be incompatible.
+    fn find_lossy<'v>(&self, versions: &[&'v Version]) -> Option<&'v Version> {
+        if !self.is_descriptor() {
+            return None;
+        }
+        let (state, parser) = (self.view.state, self.view.parser);
+        let mut unmarked = self.similar(versions).filter(|it| it.fingerprint.is_none()).peekable();
+        unmarked.peek()?;
+
+        let content = Content { text: self.storable().lossy_text?, ..self.content.clone() };
+        let lossy = parser.parse(state, subject::context(self.subject), &content, Strictness::Stored).ok()?;
+        unmarked.find(|version| {
+            parser.stored(state, version).is_ok_and(|stored| {
+                // 0.4 kept all options, in one of our own forms.
+                let text = version.content.text.as_str();
+                let is_own =
+                    state.mark.is_legacy(version.id) && (text == stored.canonical || text == stored.normalized());
+                !is_own && stored.schema.is_equivalent(&lossy.schema) && self.has_indexes_of(&stored)
+            })
+        })
     }
 
     /// Like [`Candidate::find`], and also finds a schema by a reprint that has lost options: Java's of a generated class, or the text
@@ -272,15 +296,20 @@ impl<'a> Candidate<'a> {
         self.stored_form(number, id).0
     }
 
-    fn stored_form(&self, number: i32, id: i32) -> (Version, Storable) {
-        let (schema, context) = (&self.parsed.schema, subject::context(self.subject));
-        let storable = self.view.parser.with_permit(|| {
+    fn storable(&self) -> Storable {
+        let schema = &self.parsed.schema;
+        self.view.parser.with_permit(|| {
             if self.is_normalized {
                 schema.storable_normalized(&self.submitted)
             } else {
                 schema.storable(&self.submitted)
             }
-        });
+        })
+    }
+
+    fn stored_form(&self, number: i32, id: i32) -> (Version, Storable) {
+        let (schema, context) = (&self.parsed.schema, subject::context(self.subject));
+        let storable = self.storable();
         let mut content = Content { text: storable.text.clone(), ..self.content.clone() };
         if self.is_normalized && !content.references.is_sorted() {
             // Confluent sorts them too, and compares them in order. That must not change the schema that was checked.

@@ -207,6 +207,41 @@ fn confluent_reads_a_descriptor_without_custom_options_and_ringlog_with_them() {
 }
 
 #[test]
+fn a_descriptor_finds_what_confluent_stored_for_it_without_custom_options() {
+    let file = changed(&file(&mut Random(1)), 4);
+    let descriptor = body(&file, Client::Python);
+    for query in ["", "?normalize=true"] {
+        let (lookup, registration) = (format!("POST /subjects/s{query}"), format!("POST /subjects/s/versions{query}"));
+        let cluster = with_version_of(&registration, &descriptor, |value| value["schema"].clone());
+        let node = cluster.node();
+        assert_eq!(id_of(&node, &lookup, &descriptor), Some(2), "{query}");
+        assert_eq!(id_of(&node, &registration, &descriptor), Some(2), "{query}");
+        assert_eq!(id_of(&node, &lookup, &body(&changed(&file, 0), Client::Python)), None, "{query}");
+        // Confluent keeps the options of a text, so that is another schema.
+        assert_eq!(id_of(&node, &lookup, &body(&file, Client::JavaText)), None, "{query}");
+    }
+}
+
+#[test]
+fn a_descriptor_adds_custom_options_to_a_version_that_ringlog_stored() {
+    let descriptor = body(&changed(&file(&mut Random(1)), 4), Client::Python);
+    let line = "POST /subjects/s/versions";
+    let lossy = with_version_of(line, &descriptor, |value| value["schema"].clone());
+    let lossy = send(&lossy.node(), "GET /schemas/ids/2", &NONE).unwrap()["schema"].as_str().unwrap().to_owned();
+
+    let node = node();
+    assert_eq!(id_of(&node, line, &with_options(&lossy)), Some(2));
+    assert_eq!(id_of(&node, line, &descriptor), Some(3));
+
+    let dependencies = [schemas::Dependency { name: "acme.proto", text: OPTIONS }];
+    let parsed = schemas::Schema::parse(schemas::Format::Protobuf, &lossy, &dependencies, schemas::Strictness::Stored);
+    let canonical = parsed.unwrap().canonical();
+    let upgraded = with_version_of(line, &descriptor, |_| json!(canonical));
+    produce_old_mark(&upgraded, &json!({ ".": 1 }));
+    assert_eq!(id_of(&upgraded.node(), line, &descriptor), Some(3));
+}
+
+#[test]
 fn normalizing_sorts_the_references() {
     let references = |names: [&str; 2]| json!(names.map(|it| json!({ "name": it, "subject": "acme", "version": 1 })));
     let body = with(proto("message M {}"), "references", references(["b", "a"]));
@@ -254,6 +289,22 @@ fn node() -> Registry {
     let node = Cluster::default().node();
     check(&node, &[("POST /subjects/acme/versions", proto(OPTIONS), id(1))]);
     node
+}
+
+/// A cluster in which another registry has stored id 2 in `s`. Its text is chosen from Ringlog's record for the request.
+fn with_version_of(line: &str, request: &Value, text: impl Fn(&Value) -> Value) -> Cluster {
+    let (own, other) = (Cluster::default(), Cluster::default());
+    for cluster in [&own, &other] {
+        check(&cluster.node(), &[("POST /subjects/acme/versions", proto(OPTIONS), id(1))]);
+    }
+    check(&own.node(), &[(line, request.clone(), id(2))]);
+    let value = own.world().texts().into_iter().rfind(|it| it.0.contains("SCHEMA")).unwrap().1.unwrap();
+    let value: Value = serde_json::from_str(&value).unwrap();
+    let foreign = json!({
+        "subject": "s", "version": 1, "id": 2, "schemaType": "PROTOBUF", "references": value["references"], "schema": text(&value),
+    });
+    produce_version(&other, &foreign.to_string());
+    other
 }
 
 fn body(file: &File, client: Client) -> Value {

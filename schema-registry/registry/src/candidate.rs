@@ -276,7 +276,10 @@ impl<'a> Candidate<'a> {
             // A schema that 0.4 stored keeps its id under new subjects, whatever the spelling.
             let can_share = || known.fingerprint.is_none() || storable.can_share(&other.text);
             let is_same_schema = || can_share() && self.compare(known).is_some_and(|it| it <= Match::Meaning);
+            // Confluent finds a descriptor only by the lossy text, and a text only by the full one. A record shows it one of them.
+            let is_read_alike = new.lossy_text.is_some() == known.lossy_text.is_some();
             own.format == other.format
+                && (is_read_alike || state.mark.is_legacy(known.id))
                 && own.references == other.references
                 && (&own.metadata, &own.rule_set) == (&other.metadata, &other.rule_set)
                 && (own.text == other.text || is_same_schema())

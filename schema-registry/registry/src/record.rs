@@ -213,10 +213,14 @@ impl Version {
     }
 
     /// The record then states the GUID, as `guid` for 0.4 and as `md5` for Confluent, which would derive it from the other text.
+    ///
+    /// The GUID covers both texts, since either alone can be that of another id, and Confluent maps a GUID to one id.
     pub(crate) fn with_lossy_text(mut self, text: &str) -> Version {
-        json::set(&mut self.unknown, "guid", string(&format_guid(self.guid)));
-        json::set(&mut self.unknown, "md5", string(&BASE64_STANDARD.encode(self.guid)));
-        Version { lossy_text: Some(text.into()), ..self }
+        let stated = guid::fingerprint(&self.content, &[self.content.text.as_str(), text].concat());
+        json::set(&mut self.unknown, "guid", string(&format_guid(stated)));
+        json::set(&mut self.unknown, "md5", string(&BASE64_STANDARD.encode(stated)));
+        let (guid, other_guids) = guid::all(&self.content, &self.unknown);
+        Version { guid, other_guids, lossy_text: Some(text.into()), ..self }
     }
 
     fn with_key(subject: &str, number: i32, id: i32, content: Content, key: Vec<u8>, unknown: Members) -> Version {

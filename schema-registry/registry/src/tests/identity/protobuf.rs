@@ -207,6 +207,24 @@ fn confluent_reads_a_descriptor_without_custom_options_and_ringlog_with_them() {
 }
 
 #[test]
+fn a_descriptor_with_custom_options_shares_no_id_or_guid_with_its_text() {
+    let descriptor = body(&changed(&file(&mut Random(1)), 4), Client::Python);
+    for query in ["", "?normalize=true"] {
+        let line = |subject: &str| format!("POST /subjects/{subject}/versions{query}");
+        let registered = send(&node(), &line("s"), &descriptor).unwrap();
+        let text = with_options(registered["schema"].as_str().unwrap());
+        for [first, second] in [[&text, &descriptor], [&descriptor, &text]] {
+            let node = node();
+            for (subject, request, expected) in [("a", first, 2), ("b", second, 3), ("c", first, 2), ("d", second, 3)] {
+                assert_eq!(id_of(&node, &line(subject), request), Some(expected), "{subject}{query}");
+            }
+            let guid = |id: i32| send(&node, &format!("GET /schemas/ids/{id}"), &NONE).unwrap()["guid"].clone();
+            assert_ne!(guid(2), guid(3), "{query}");
+        }
+    }
+}
+
+#[test]
 fn a_descriptor_finds_what_confluent_stored_for_it_without_custom_options() {
     let file = changed(&file(&mut Random(1)), 4);
     let descriptor = body(&file, Client::Python);

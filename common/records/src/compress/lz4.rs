@@ -81,7 +81,12 @@ impl Writer {
 
     pub(super) fn finish(self) -> io::Result<Vec<u8>> {
         match self {
-            Writer::Fast(encoder) => encoder.finish().map_err(io::Error::other),
+            Writer::Fast(mut encoder) => {
+                // Without the flush, lz4_flex adds the content size to the header of a single-block frame. Clients
+                // of magic 0 cannot read that, and `break_header_checksum` would overwrite it.
+                encoder.flush()?;
+                encoder.finish().map_err(io::Error::other)
+            }
             Writer::Level(encoder) => {
                 let (out, result) = encoder.finish();
                 result.map(|()| out)
@@ -528,6 +533,14 @@ mod tests {
             assert_eq!(decompress_capped(Codec::Lz4, frame, text.len()), Ok(text.clone()));
         }
         assert_eq!(decompress_capped(Codec::Lz4, &at_length(0), 0), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn the_header_never_has_a_content_size() {
+        for len in [0, 1, 1_000, BLOCK_BYTES, BLOCK_BYTES + 1] {
+            let frame = compress(Codec::Lz4, None, &vec![7; len]);
+            assert_eq!(frame[..HEADER.len()], HEADER, "{len} bytes");
+        }
     }
 
     fn at_length(len: usize) -> Vec<u8> {

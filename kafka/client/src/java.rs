@@ -121,7 +121,7 @@ mod tests {
         assert_eq!(topic_partition_hash("a", 2), 33 * 31 + 97);
     }
 
-    /// The expected orders are what Java 17 prints after these insertions.
+    /// The expected orders are what Java prints after these insertions.
     #[test]
     fn the_order_of_maps() {
         let mut keys = ["brokers", "error", "logDir", "partitions", "version"];

@@ -169,7 +169,7 @@ pub(super) fn delete(
 
     java::hash_order(&mut deleted, 16, |name| java::string_hash(name));
     // Kafka's tool for share groups copies its map of failures, which shrinks the table to fit.
-    let capacity = if kind == Kind::Share { failed.len() * 4 / 3 + 1 } else { 16 };
+    let capacity = if kind == Kind::Share { failed.len() } else { 16 };
     java::hash_order(&mut failed, 16, |(name, ..)| java::string_hash(name));
     java::hash_order(&mut failed, capacity, |(name, ..)| java::string_hash(name));
 

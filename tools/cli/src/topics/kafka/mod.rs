@@ -189,11 +189,9 @@ fn described(
     }
     let mut names = required(args, cluster)?;
     let count = names.len();
-    // Kafka's client passes the topics through three hash maps. The second has a larger table when the others are just
-    // full, which reorders the topics that share a bucket in those.
-    for capacity in [count, count * 4 / 3 + 1, count] {
-        java::hash_order(&mut names, capacity, |name| java::string_hash(name));
-    }
+    // Kafka's client passes the topics through hash maps that are just large enough. Before Java 19, a copy of a full
+    // map had a larger table, so there the order of topics that share a bucket can differ.
+    java::hash_order(&mut names, count, |name| java::string_hash(name));
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let per_response = args.partition_size_limit_per_response.unwrap_or(read::PARTITIONS_PER_PAGE);
     Ok(read::by_name(client, &names, per_response)?)

@@ -255,6 +255,9 @@ def verify(home: pathlib.Path, kind: str) -> None:
             assert_same(state_since_0_3(first), expected["since 0.3"])
             group_types.resume(first, expected["member epoch"])
         if "since 0.4" in expected:
+            # Release 0.4 left out the type of an Avro schema.
+            for schema in expected["since 0.4"]["registry /schemas"]:
+                schema.setdefault("schemaType", "AVRO")
             assert_same(storage.state(first), expected["since 0.4"])
             storage.resume(first)
 

@@ -52,6 +52,7 @@ def node():
 
 def test_protobuf_is_found_as_java_prints_it(node):
     registered = node.api.register("orders-value", SOURCE, schemaType="PROTOBUF")
+    assert node.api.get(f"/schemas/ids/{registered}")["schema"] == FROM_TEXT
     with SchemaRegistryClient({"url": node.api.url}) as client:
         for text in (FROM_TEXT, FROM_CLASS):
             assert client.lookup_schema("orders-value", Schema(text, "PROTOBUF")).schema_id == registered

@@ -312,7 +312,7 @@ impl<'a> Candidate<'a> {
 
     fn stored_form(&self, number: i32, id: i32) -> (Version, Storable) {
         let (schema, context) = (&self.parsed.schema, subject::context(self.subject));
-        let storable = self.storable();
+        let mut storable = self.storable();
         let mut content = Content { text: storable.text.clone(), ..self.content.clone() };
         if self.is_normalized && !content.references.is_sorted() {
             // Confluent sorts them too, and compares them in order. That must not change the schema that was checked.
@@ -328,9 +328,17 @@ impl<'a> Candidate<'a> {
         }
 
         // In Confluent's spelling, a declaration can shadow an option's name, and a descriptor can exceed a limit.
-        let again = self.view.parser.parse(self.view.state, context, &content, Strictness::Stored);
-        if content.text.is_empty() || !again.is_ok_and(|it| it.schema.is_equivalent(schema) && self.has_indexes_of(&it))
-        {
+        let is_faithful = |text: &String| {
+            let content = Content { text: text.clone(), ..content.clone() };
+            let again = self.view.parser.parse(self.view.state, context, &content, Strictness::Stored);
+            !text.is_empty() && again.is_ok_and(|it| it.schema.is_equivalent(schema) && self.has_indexes_of(&it))
+        };
+        // Indentation and its escapes must not push a schema out of its batch.
+        let fits = |text: &String| text.len() <= storable.text.len().max(BATCH_BYTES_MAX / 2);
+        if let Some(text) = self.view.parser.with_permit(|| storable.laid_out()).filter(fits).filter(is_faithful) {
+            content.text.clone_from(&text);
+            storable.text = text;
+        } else if !is_faithful(&storable.text) {
             content.text.clone_from(&self.content.text);
         }
         let fingerprint = guid::fingerprint(&content, &schema.identity());

@@ -19,6 +19,12 @@ impl Storable {
         Storable { text, lossy_text: None, is_found_by_spelling: false }
     }
 
+    /// The Protobuf text in the layout that Confluent stores and derives GUIDs from, or `None` if it has none.
+    /// The caller must check it like [`Storable::text`], and prefer it.
+    pub fn laid_out(&self) -> Option<String> {
+        self.is_found_by_spelling.then(|| protobuf::laid_out(&self.text))?
+    }
+
     /// Whether the schema can take the id of an equivalent one with this text. An id has one text under all subjects.
     pub fn can_share(&self, stored: &str) -> bool {
         !self.is_found_by_spelling || protobuf::is_same_spelling(&self.text, stored)

@@ -75,7 +75,7 @@ impl Schema {
         messages(&self.files.link()).iter().all(|it| it.fields().all(|field| is_spelled_out(field.kind())))
     }
 
-    /// Text stays as it is, without its comments. A descriptor is printed as Confluent would.
+    /// Text stays as it is, without its comments. A descriptor is spelled as Confluent would. `layout` arranges both.
     pub(crate) fn storable(&self, submitted: &str) -> Storable {
         let storable = match descriptor(submitted) {
             Some(file) => self.printed(&file, Form::Canonical),

@@ -7,6 +7,7 @@ mod cost;
 mod dialect;
 mod files;
 mod identity;
+mod layout;
 mod options;
 mod parse;
 mod payload;
@@ -17,6 +18,7 @@ mod spelling;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use layout::laid_out;
 pub use raw::decode_raw;
 pub(crate) use spelling::is_same_spelling;
 

@@ -19,6 +19,15 @@ pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
     tokens(text).filter(|(token, _)| *token == Token::Word).map(|(_, it)| it.trim_matches(['"', '\'']))
 }
 
+/// All tokens but whitespace and comments. A string has its quotes.
+pub(super) fn significant(text: &str) -> impl Iterator<Item = &str> {
+    tokens(text).filter(|(token, it)| *token != Token::Comment && !it.trim().is_empty()).map(|(_, it)| it)
+}
+
+pub(super) fn is_in_word(character: char) -> bool {
+    character.is_ascii_alphanumeric() || matches!(character, '_' | '.')
+}
+
 /// Removes the comments, and the lines that had nothing else.
 pub(super) fn without_comments(text: &str) -> String {
     let (mut kept, mut line, mut has_comment) = (String::new(), String::new(), false);
@@ -42,7 +51,6 @@ pub(super) fn without_comments(text: &str) -> String {
 }
 
 fn tokens(mut text: &str) -> impl Iterator<Item = (Token, &str)> {
-    let is_word = |it: char| it.is_ascii_alphanumeric() || matches!(it, '_' | '.');
     std::iter::from_fn(move || {
         let first = text.chars().next()?;
         let (token, length) = match text.as_bytes() {
@@ -50,7 +58,7 @@ fn tokens(mut text: &str) -> impl Iterator<Item = (Token, &str)> {
             [b'/', b'/', ..] | [b'#', ..] => (Token::Comment, text.find('\n')),
             [b'/', b'*', ..] => (Token::Comment, text[2..].find("*/").map(|it| it + 4)),
             [b'"' | b'\'', ..] => (Token::Word, string_length(text.as_bytes())),
-            _ if is_word(first) => (Token::Word, text.find(|it| !is_word(it))),
+            _ if is_in_word(first) => (Token::Word, text.find(|it| !is_in_word(it))),
             _ => (Token::Other, Some(first.len_utf8())),
         };
         let it;

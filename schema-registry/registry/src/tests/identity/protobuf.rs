@@ -133,7 +133,7 @@ fn the_stored_text_has_the_declarations_that_confluent_compares() {
         let node = node();
         let source = id_of(&node, "POST /subjects/source/versions", &body(&file, Client::Source));
         let registered = send(&node, "POST /subjects/java/versions", &java).unwrap();
-        assert_eq!(registered["schema"], java["schema"], "seed {seed}");
+        assert_eq!(words(&registered["schema"]), words(&java["schema"]), "seed {seed}");
         assert_eq!(id_of(&node, "POST /subjects/again/versions", &java), registered["id"].as_i64(), "seed {seed}");
         assert_eq!(id_of(&node, "POST /subjects/copy/versions", &body(&file, Client::Source)), source, "seed {seed}");
         for (subject, client) in [("text", Client::JavaText), ("descriptor", Client::Python)] {
@@ -170,7 +170,8 @@ fn a_normalized_schema_has_confluents_form_unless_that_changes_its_meaning() {
     };
     let field = "optional bool b = 1 [deprecated = true, (.acme.range).min = 1, (.acme.range).max = 2];";
     let text = stored("s", &format!("syntax = 'proto2'; import 'acme.proto'; message M {{ {field} }}"));
-    assert!(text.starts_with("import") && text.contains("[(acme.range) = { max: 2, min: 1 }, deprecated"), "{text}");
+    let options = "[\n    (acme.range) = {\n      max: 2,\n      min: 1\n    },\n    deprecated";
+    assert!(text.starts_with("\nimport") && text.contains(options), "{text}");
 
     let text = stored("j", "message M { optional bool b = 1 [json_name = 'b']; optional bool c = 2; }");
     assert!(text.contains(r#"b = 1 [json_name = "b"];"#) && text.contains("c = 2;"), "{text}");

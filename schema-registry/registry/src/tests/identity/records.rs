@@ -62,6 +62,40 @@ fn a_new_schema_with_metadata_has_confluents_guid_and_states_it() {
 }
 
 #[test]
+fn protobuf_has_the_layout_that_confluent_derives_its_guid_from() {
+    let laid_out =
+        "\nmessage M {\n  map<string, M> m = 2;\n  optional bool b = 3;\n\n  oneof o {\n    bool a = 1;\n  }\n}\n";
+    let body = |text: &str| with(proto(text), "metadata", json!({ "properties": { "a": "2" } }));
+    let expected = Ok(json!({ "id": 1, "schema": laid_out, "guid": "74b85740-91f4-dc19-90a8-27788a96c2a8" }));
+    check(
+        &Cluster::default().node(),
+        &[
+            ("POST /subjects/s/versions", body(SOURCE), expected.clone()),
+            ("POST /subjects/s", body(SOURCE), expected.clone()),
+            ("POST /subjects/t/versions", body(laid_out), expected),
+        ],
+    );
+}
+
+#[test]
+fn protobuf_stays_as_written_if_confluents_layout_changes_its_meaning() {
+    for text in [
+        "enum E { A = 0; reserved 9 to 600000000; }",
+        "import weak 'google/protobuf/empty.proto'; message M { optional google.protobuf.Empty e = 1; }",
+        "message M { message N {} optional group G = 1 {} }",
+    ] {
+        let (body, expected) = (proto(&format!("{text} // A comment.")), Ok(json!({ "id": 1, "schema": text })));
+        check(
+            &Cluster::default().node(),
+            &[
+                ("POST /subjects/s/versions", body, expected),
+                ("POST /subjects/t/versions", proto(&text.replace("{ ", "{")), id(1)),
+            ],
+        );
+    }
+}
+
+#[test]
 fn a_schema_that_confluent_stored_keeps_its_guid_through_writes_and_compaction() {
     let body = with_metadata(r#"{"properties":{"a":"2","z":"1"}}"#);
     let value = with(with(with(body.clone(), "subject", json!("c")), "version", json!(1)), "id", json!(3));

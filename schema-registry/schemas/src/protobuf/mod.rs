@@ -5,6 +5,7 @@ mod check;
 mod compatibility;
 mod cost;
 mod dialect;
+mod exports;
 mod files;
 mod identity;
 mod options;
@@ -36,7 +37,7 @@ pub(crate) struct Schema {
     encoded: Vec<u8>,
     record_names: Vec<String>,
     identity: identity::Identity,
-    /// Kept from the first payload on. A registry never has one.
+    /// The file of a record's message, kept from the first payload on. A registry never has one.
     linked: OnceLock<FileDescriptor>,
 }
 
@@ -51,7 +52,7 @@ impl Schema {
             canonical: print::file(&file, print::Form::Canonical),
             normalized: print::file(&file, print::Form::Normalized),
             encoded: file.encode_to_vec(),
-            record_names: messages(&file).iter().map(|it| it.full_name().to_owned()).collect(),
+            record_names: exports::exported_messages(&file).iter().map(|it| it.full_name().to_owned()).collect(),
             identity: identity::Identity::of(&file),
             linked: OnceLock::new(),
         })?;
@@ -98,7 +99,7 @@ impl Schema {
     }
 
     fn linked(&self) -> &FileDescriptor {
-        self.linked.get_or_init(|| self.files.link())
+        self.linked.get_or_init(|| exports::record_file(&self.files.link()))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Whether a reader's file can read what a writer's file describes. Fields are matched by number, and messages by name.
 
-use super::{messages, print::type_name};
+use super::exports::{exported_messages, record_file};
+use super::print::type_name;
 use crate::Incompatibility;
 use crate::limits::{COMPARISON_STEPS_MAX, INCOMPATIBILITIES_MAX};
 use prost_reflect::{
@@ -16,7 +17,9 @@ pub(super) fn compare(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<I
 
 fn run(reader: &FileDescriptor, writer: &FileDescriptor) -> Comparison {
     let mut comparison = Comparison::default();
-    if reader.package_name() != writer.package_name() {
+    let is_same_package = reader.package_name() == writer.package_name()
+        || record_file(reader).package_name() == record_file(writer).package_name();
+    if !is_same_package {
         let problem = format!(
             "the reader's package is '{}', and the writer's is '{}'",
             reader.package_name(),
@@ -25,7 +28,7 @@ fn run(reader: &FileDescriptor, writer: &FileDescriptor) -> Comparison {
         comparison.report("PACKAGE_CHANGED", "", problem, "keep the package, or use another subject");
         return comparison;
     }
-    for written in messages(writer) {
+    for written in exported_messages(writer) {
         let name = written.full_name();
         match reader.parent_pool().get_message_by_name(name) {
             Some(read) => comparison.pending.push((read, written)),

@@ -1,4 +1,5 @@
 //! Adapts the text that Confluent's registry and serializers write, which `protoc` would reject, before it is linked.
+//! It also adapts valid text that the libraries would reject.
 
 use super::check::{Extensions, declared_extensions};
 use prost_reflect::DescriptorPool;
@@ -72,6 +73,58 @@ pub(super) fn drop_undeclared_options(file: &mut FileDescriptorProto, imported: 
     let own: HashSet<String> = declared_extensions(file).iter().map(|it| it.name().to_owned()).collect();
     let is_declared = |name: &str| name.rsplit('.').next().is_some_and(|it| own.contains(it) || imported.has_name(it));
     each_option_list(file, &mut |options| options.retain(|it| extension_name(it).is_none_or(is_declared)));
+}
+
+/// The linker takes `inf` and `nan` only as names of enum values. With both forms, it picks the one that fits the option's type.
+pub(super) fn interpret_non_finite(file: &mut FileDescriptorProto) {
+    each_option_list(file, &mut |options| {
+        for option in options.iter_mut() {
+            match option.identifier_value.as_deref() {
+                Some("inf") => option.double_value = Some(f64::INFINITY),
+                Some("nan") => option.double_value = Some(f64::NAN),
+                _ => {}
+            }
+        }
+    });
+}
+
+/// How much of `(name) = -` a scan of the text has just passed. The parser rejects `inf` and `nan` after that.
+#[derive(Clone, Copy)]
+pub(super) enum CustomOption {
+    Outside,
+    Name,
+    Equals,
+    /// With the position of the sign in the output.
+    Minus(usize),
+}
+
+impl CustomOption {
+    /// Takes the next token that is neither whitespace nor a comment, as the start of `rest`. If that is a negated `inf` or `nan`,
+    /// appends a spelling that the parser accepts, and returns the number of bytes that it replaces.
+    pub(super) fn respell(&mut self, rest: &[u8], output: &mut String) -> Option<usize> {
+        let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.');
+        let before = *self;
+        *self = match (before, rest.first()?) {
+            (_, b')') => CustomOption::Name,
+            (CustomOption::Name, b'=') => CustomOption::Equals,
+            (CustomOption::Name, byte) if is_word(byte) => CustomOption::Name,
+            (CustomOption::Equals, b'-') => CustomOption::Minus(output.len()),
+            _ => CustomOption::Outside,
+        };
+
+        let CustomOption::Minus(sign) = before else { return None };
+        let word = rest.split(|byte| !is_word(byte)).next()?;
+        match word {
+            // This overflows to infinity.
+            b"inf" => output.push_str("1e999"),
+            b"nan" => {
+                output.replace_range(sign..=sign, " ");
+                output.push_str("nan");
+            }
+            _ => return None,
+        }
+        Some(word.len())
+    }
 }
 
 fn extension_name(option: &UninterpretedOption) -> Option<&str> {

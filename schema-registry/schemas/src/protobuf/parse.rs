@@ -93,6 +93,7 @@ impl Linker<'_> {
         if self.strictness == Strictness::Stored || name != ROOT {
             dialect::drop_undeclared_options(&mut file, &self.extensions);
         }
+        dialect::interpret_non_finite(&mut file);
         self.extensions.add(&file)?;
         self.pool.add_file_descriptor_proto(self.files.push(&file)?).map_err(|error| link_error(&error, &written))
     }
@@ -208,8 +209,15 @@ fn prepare_text(text: &str) -> Result<String, (usize, String)> {
     let mut prepared = String::with_capacity(text.len());
     let bytes = text.as_bytes();
     let (mut at, mut open, mut dots, mut is_first) = (0, Vec::new(), 0, true);
+    let mut option = dialect::CustomOption::Outside;
     while let Some(&byte) = bytes.get(at) {
         let rest = &bytes[at..];
+        let is_blank = byte.is_ascii_whitespace() || matches!(byte, b'/' | b'#');
+        if !is_blank && let Some(length) = option.respell(rest, &mut prepared) {
+            at += length;
+            continue;
+        }
+
         let past = |end: &[u8], from: usize| {
             rest[from..].windows(end.len()).position(|it| it == end).map_or(rest.len(), |it| from + it + end.len())
         };

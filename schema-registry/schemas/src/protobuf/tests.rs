@@ -39,6 +39,33 @@ fn text_and_descriptor_have_one_canonical_form() {
 }
 
 #[test]
+fn a_custom_option_can_be_infinite_or_nan() {
+    let text = |name: &str, value: &str| {
+        format!(
+            "import 'google/protobuf/descriptor.proto'; enum E {{ inf = 0; }} message R {{ optional float low = 1; }}
+             extend google.protobuf.FieldOptions {{
+                 optional double d = 5000; optional R r = 5001; optional E e = 5002; optional int32 i = 5003; }}
+             message M {{ optional double x = 1 [{name} = {value}, default = -inf]; }}"
+        )
+    };
+    for (name, value, printed) in [
+        ("(d)", "inf", "(.d) = inf"),
+        ("(d)", "-inf", "(.d) = -inf"),
+        ("(d)", "nan", "(.d) = nan"),
+        ("(d)", "- /* é */ nan", "(.d) = nan"),
+        ("(r).low", "-inf", "(.r) = { low: -inf }"),
+        ("(e)", "inf", "(.e) = inf"),
+    ] {
+        let schema = parse(&text(name, value)).unwrap();
+        assert!(schema.canonical().contains(printed), "{}", schema.canonical());
+        assert_eq!(parse(&schema.serialized()).unwrap().canonical(), schema.canonical());
+    }
+    for (name, value) in [("(i)", "inf"), ("(i)", "-inf"), ("(e)", "-inf"), ("(d)", "-info")] {
+        assert!(parse(&text(name, value)).is_err(), "{name} = {value}");
+    }
+}
+
+#[test]
 fn required_fields_and_the_package_cannot_change() {
     let kinds = |reader: &str, writer: &str| {
         parse(reader).unwrap().incompatibilities(&parse(writer).unwrap()).iter().map(|it| it.kind).collect::<String>()

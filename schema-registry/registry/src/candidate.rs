@@ -13,7 +13,7 @@ use crate::limits::BATCH_BYTES_MAX;
 use crate::parser::{self, Parsed};
 use crate::record::{Content, Kind, Reference, Version};
 use crate::view::View;
-use crate::{attributes, guid, shape, subject};
+use crate::{ambiguity, attributes, guid, shape, subject};
 use schemas::limits::{DEPENDENCIES_MAX, INCOMPATIBILITIES_MAX};
 use schemas::{Format, Policy, Storable, Strictness};
 use std::collections::BTreeMap;
@@ -360,16 +360,31 @@ impl<'a> Candidate<'a> {
         let policy = state.inherited(Kind::Config, self.subject, "compatibilityPolicy").and_then(Json::as_str);
         let policy = if policy == Some("LENIENT") { Policy::Lenient } else { Policy::Strict };
 
+        let compare = |reader: (&Parsed, &Content), writer: (&Parsed, &Content)| {
+            let mut found = parser.compare(reader.0, writer.0, policy);
+            if found.is_empty() {
+                found.extend(ambiguity::incompatibility(
+                    self.view,
+                    subject::context(self.subject),
+                    reader.1,
+                    writer.1,
+                    policy,
+                ));
+            }
+            found
+        };
+
         let mut problems = Vec::new();
         for version in versions.iter().filter(|_| level != "NONE") {
             let (old, number) = (parser.stored(state, version)?, version.number);
+            let (new, old) = ((&*self.parsed, &self.content), (&*old, &*version.content));
             if !level.starts_with("FORWARD") {
-                let found = parser.compare(&self.parsed, &old, policy);
+                let found = compare(new, old);
                 problems
                     .extend(found.iter().map(|it| format!("{it} (reader: the new schema; writer: version {number})")));
             }
             if !level.starts_with("BACKWARD") {
-                let found = parser.compare(&old, &self.parsed, policy);
+                let found = compare(old, new);
                 problems
                     .extend(found.iter().map(|it| format!("{it} (reader: version {number}; writer: the new schema)")));
             }

@@ -4,6 +4,7 @@
 //! [`Registry`] to its callers. The crate is internal to Ringlog, and its interface can change in any release.
 
 mod access;
+mod ambiguity;
 mod attributes;
 mod candidate;
 mod cow_map;

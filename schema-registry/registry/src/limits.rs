@@ -31,3 +31,6 @@ pub(crate) const INLINE_HOLDERS_MAX: usize = 256;
 /// The age at which a state is reloaded, since compaction may have removed tombstones that it has not seen. It is far below the
 /// default `delete.retention.ms`.
 pub(crate) const STATE_AGE_MAX: Duration = Duration::from_secs(3600);
+
+/// The comparisons for one verdict on schemas with ambiguous references. A change that needs more is incompatible.
+pub(crate) const READING_PAIRS_MAX: usize = 256;

@@ -1,6 +1,7 @@
 //! Registries on an in-memory topic that can lose responses, delay appends, compact and lose its tail.
 
 mod access;
+mod ambiguity;
 mod api;
 mod counting;
 mod identity;

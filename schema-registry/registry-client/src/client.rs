@@ -206,9 +206,21 @@ impl Client {
         self.read("POST", &path, Some(&definition.to_json()), |it| integer(&it["id"]))
     }
 
-    /// Finds a schema among a subject's versions.
+    /// Finds a schema among a subject's versions, or else among those of its namesakes in other contexts.
     pub fn look_up(&self, subject: &str, definition: &Definition) -> Result<Version, Error> {
         self.read("POST", &format!("/subjects/{}", escape(subject)), Some(&definition.to_json()), Version::from_json)
+    }
+
+    /// Like [`Client::look_up`], but `None` unless the subject itself has the schema. Only such a version can be referenced.
+    pub fn look_up_own(&self, subject: &str, definition: &Definition) -> Result<Option<Version>, Error> {
+        let own = self.look_up(subject, definition).and_then(|found| {
+            // An alias or the registry's URL can also select another context. A list of versions has no fallback.
+            let is_own = context(&found.subject) == context(subject)
+                || (self.versions(subject)?.contains(&found.version)
+                    && self.version(subject, VersionSelector::Number(found.version))?.subject == found.subject);
+            Ok(is_own.then_some(found))
+        });
+        own.or_else(|error| if error.is_not_found() { Ok(None) } else { Err(error) })
     }
 
     /// Checks a schema against the versions that the subject's compatibility level covers.
@@ -334,4 +346,34 @@ fn integer(json: &Value) -> Option<i32> {
 
 fn strings(json: &Value) -> Option<Vec<String>> {
     json.as_array()?.iter().map(|it| it.as_str().map(str::to_owned)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A lookup finds version 1 of `:.eu:s`. The name `s` stands for this subject, if for any.
+    struct Contexts(Option<&'static str>);
+
+    impl Transport for Contexts {
+        fn send(&self, method: &str, path: &str, _: Option<&str>) -> Result<(u16, String), String> {
+            let version = |subject: &str| json!({"subject": subject, "version": 1, "id": 1, "schema": "{}"});
+            let (status, body) = match (method, self.0) {
+                ("POST", _) => (200, version(":.eu:s")),
+                (_, None) => (404, json!({"error_code": 40401})),
+                _ if path.ends_with("/versions") => (200, json!([1])),
+                (_, Some(subject)) => (200, version(subject)),
+            };
+            Ok((status, body.to_string()))
+        }
+    }
+
+    #[test]
+    fn a_version_of_a_namesake_is_not_the_subjects_own() {
+        let definition = Definition { format: Format::Json, text: "{}".to_owned(), references: Vec::new() };
+        for (subject, is_own) in [(None, false), (Some("s"), false), (Some(":.eu:s"), true)] {
+            let found = Client::new(Contexts(subject)).look_up_own("s", &definition).unwrap();
+            assert_eq!(found.is_some(), is_own, "{subject:?}");
+        }
+    }
 }

@@ -84,6 +84,23 @@ pub(crate) fn respond(view: &View<'_>, read: &Read) -> Result<String> {
     Ok(json.to_string())
 }
 
+/// The response to a lookup that has missed in the default context, if a subject of that name has the schema in another one.
+///
+/// The state must be caught up: a version that was just registered in the default context takes precedence.
+pub(crate) fn look_up_in_other_contexts(view: &View<'_>, name: &str, content: &Content) -> Option<Result<String>> {
+    let name = view.state.resolve(name);
+    if subject::context(&name) != DEFAULT_CONTEXT {
+        return None;
+    }
+    view.state.mark.highest.keys().filter(|it| it.as_str() != DEFAULT_CONTEXT).find_map(|context| {
+        let subject = subject::qualify(context, &name);
+        let versions = view.readable_versions(&subject).ok()?;
+        // Its references may not resolve in this context.
+        let found = Candidate::new(view, &subject, content.clone()).ok()?.look_up(&versions)?;
+        Some(view.describe(found).map(|it| it.to_string()))
+    })
+}
+
 /// The response that names the cluster. The registry's own id is the default of Confluent's.
 pub(crate) fn cluster_id(id: Option<String>) -> Result<String> {
     let id = id.ok_or_else(|| Code::Store.with("The broker has not loaded the cluster's metadata yet. Try again."))?;

@@ -1,7 +1,7 @@
 //! One node's registry: it routes requests, and follows the topic in the background.
 
 use crate::access::Visited;
-use crate::error::{Error, Result};
+use crate::error::{Code, Error, Result};
 use crate::http::Verified;
 use crate::kafka::KafkaLog;
 use crate::limits::{INLINE_HOLDERS_MAX, LEASE};
@@ -125,8 +125,20 @@ impl Registry {
         match &request.route {
             Route::Constant(body) => Ok((*body).to_owned()),
             Route::ClusterId => read::cluster_id(self.store.host.cluster_id()),
-            Route::Read(route @ Read::Lookup(..)) => {
-                self.store.search(|state| self.with_view(state, caller, query, |view| read::respond(view, route)))
+            Route::Read(route @ Read::Lookup(name, content)) => {
+                let own =
+                    self.store.search(|state| self.with_view(state, caller, query, |view| read::respond(view, route)));
+                own.or_else(|error| {
+                    if !matches!(error.code, Code::SubjectNotFound | Code::SchemaNotFound | Code::Forbidden) {
+                        return Err(error);
+                    }
+                    // The miss has caught up.
+                    let replica = self.store.snapshot();
+                    let found = self.with_view(&replica.state, caller, query, |view| {
+                        read::look_up_in_other_contexts(view, name, content)
+                    });
+                    found.unwrap_or(Err(error))
+                })
             }
             Route::Read(route) => {
                 if let Some(body) = self.known_schema(&self.store.snapshot().state, caller, request) {

@@ -119,7 +119,7 @@ impl Request {
 fn route(method: &str, context: &str, segments: &[&str], body: &[u8]) -> Result<Option<Route>> {
     let scope = |name: &str| subject::checked(context, name);
     let fields = || parse_body(body);
-    let content = || Content::take(&mut fields()?).map_err(Error::invalid_schema);
+    let content = || submitted_content(&mut fields()?);
     let (read, write) = (Route::Read, Route::Write);
 
     Ok(Some(match (method, segments) {
@@ -197,7 +197,16 @@ fn submission(mut fields: Members) -> Result<Submission> {
         Some(-1) => Some(Selector::Latest),
         _ => None,
     };
-    Ok(Submission { content: Content::take(&mut fields).map_err(Error::invalid_schema)?, id, version })
+    Ok(Submission { content: submitted_content(&mut fields)?, id, version })
+}
+
+/// The text of a file can start with a byte order mark. Confluent and Java's clients cannot parse one, so it is never stored.
+fn submitted_content(fields: &mut Members) -> Result<Content> {
+    let mut content = Content::take(fields).map_err(Error::invalid_schema)?;
+    if let Some(text) = content.text.strip_prefix('\u{feff}') {
+        content.text = text.to_owned();
+    }
+    Ok(content)
 }
 
 fn selector(text: &str) -> Result<Selector> {

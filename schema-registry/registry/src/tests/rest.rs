@@ -258,3 +258,43 @@ fn the_cluster_is_named_once_its_id_is_known() {
     cluster.world().is_down = true;
     check(&cluster.node(), &[("GET /v1/metadata/id", NONE, Err(50001))]);
 }
+
+#[test]
+fn a_lookup_falls_back_to_other_contexts() {
+    let node = Cluster::default().node();
+    let found = |subject: &str| Ok(json!({ "subject": subject }));
+    check(
+        &node,
+        &[
+            ("POST /subjects/:.eu:s/versions", record(&["a"]), id(1)),
+            ("POST /subjects/s", record(&["a"]), found(":.eu:s")),
+            ("POST /subjects/s", record(&["b"]), Err(40401)),
+            ("POST /subjects/:.us:s", record(&["a"]), Err(40401)),
+            ("POST /subjects/s/versions", record(&["a", "b"]), id(1)),
+            ("POST /subjects/s", record(&["a"]), found(":.eu:s")),
+            ("POST /subjects/s", record(&["b"]), Err(40403)),
+        ],
+    );
+    check_as(&node, "s", &[("POST /subjects/s", record(&["a"]), found(":.eu:s"))]);
+    check_as(&node, "stranger", &[("POST /subjects/s", record(&["a"]), Err(40301))]);
+    check(
+        &node,
+        &[("POST /subjects/s/versions", record(&["a"]), id(2)), ("POST /subjects/s", record(&["a"]), found("s"))],
+    );
+}
+
+#[test]
+fn a_byte_order_mark_before_a_schema_is_dropped() {
+    for (format, text) in [("AVRO", r#""int""#), ("PROTOBUF", "message M {}"), ("JSON", "{}")] {
+        let marked = json!({ "schemaType": format, "schema": format!("\u{feff}{text}") });
+        check(
+            &Cluster::default().node(),
+            &[
+                ("POST /subjects/s/versions", marked.clone(), id(1)),
+                ("GET /schemas/ids/1", NONE, Ok(json!({ "schema": text }))),
+                ("POST /subjects/s", marked.clone(), id(1)),
+                ("POST /compatibility/subjects/s/versions", marked, Ok(json!({ "is_compatible": true }))),
+            ],
+        );
+    }
+}

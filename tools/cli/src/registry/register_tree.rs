@@ -4,7 +4,6 @@
 //! A file that its subject already has is only looked up, so a second run changes nothing, and resumes a failed one.
 
 use super::Registry;
-use super::connection::found;
 use super::definition::{ReferenceArg, parse_reference};
 use super::tree::Tree;
 use crate::failure::{Failure, Outcome};
@@ -119,7 +118,7 @@ pub(super) fn apply(
             }
             failure
         };
-        let known = registry.run(|client| found(client.look_up(&subject, &definition))).map_err(explain)?;
+        let known = registry.run(|client| client.look_up_own(&subject, &definition)).map_err(explain)?;
         let (version, id) = match (&known, if_absent) {
             (Some(known), _) => (known.version, known.id),
             (None, IfAbsent::Register) => {

@@ -63,8 +63,10 @@ impl<S: Storage> Partitions<S> {
             || checkpoint.high_watermark > Offset(bounds.end);
         let completeness = Completeness::Unconfirmed { is_suspect, is_partial_copy: checkpoint.is_partial_copy };
 
-        let (status, offsets) =
-            (ReplicaStatus::new(health, completeness), ReplicaOffsets::new(bounds, checkpoint.high_watermark));
+        // Without peers, every durable record is committed.
+        let lost_start = self.store.missing_start(log).filter(|_| self.has_peers).map(Offset);
+        let offsets = ReplicaOffsets::with_lost_segments(bounds, checkpoint.high_watermark, lost_start);
+        let status = ReplicaStatus::new(health, completeness);
         let partition = self.table.insert(
             key,
             Partition::new(Arc::clone(&topic.name), log, rules, LeaderEpoch(leader_epoch), status, offsets),
@@ -88,6 +90,7 @@ impl<S: Storage> Partitions<S> {
                 || marks::injected_bug!("follower: ignore missing oldest segments"))
         {
             self.store.set_missing_start(log, None);
+            partition.offsets.set_lost_segments_start(None);
         }
         partition.load_missing_start(&self.store, key.index);
 

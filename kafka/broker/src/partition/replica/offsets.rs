@@ -14,7 +14,8 @@
 //! Two invariants always hold, and debug builds assert them after every change: `log_start <= local_start`, and
 //! `high_watermark <= durable <= log_end`.
 //!
-//! `local_start <= high_watermark` holds whenever the offsets are loaded from storage, but not at all times. A follower adopts its
+//! `local_start <= high_watermark` holds whenever the offsets are loaded from storage, unless segment files are lost, which
+//! may have had uncommitted records. It does not hold at all times either. A follower adopts its
 //! leader's log start offset just before it advances its high watermark. And while storage truncates a log fully, the high watermark
 //! is already lowered, whereas the other offsets still describe the old log.
 
@@ -43,15 +44,30 @@ pub(crate) struct ReplicaOffsets {
 }
 
 impl ReplicaOffsets {
-    /// The offsets of a log that was just opened. The checkpointed high watermark is clamped to the durable records.
+    /// The offsets of a log that has all its segment files.
+    #[cfg(test)]
     pub(crate) fn new(bounds: LogBounds, checkpointed_high_watermark: Offset) -> Self {
+        ReplicaOffsets::with_lost_segments(bounds, checkpointed_high_watermark, None)
+    }
+
+    /// The offsets of a log that was just opened, and whose segment files may be lost from `lost_segments_start` on. The
+    /// checkpointed high watermark is clamped to the durable records.
+    pub(crate) fn with_lost_segments(
+        bounds: LogBounds,
+        checkpointed_high_watermark: Offset,
+        lost_segments_start: Option<Offset>,
+    ) -> Self {
+        // Only committed records are deleted, so a log start offset is a lower bound of the high watermark. A start that lost
+        // files have raised proves nothing.
+        let start = Offset(bounds.start);
+        let deleted_below = lost_segments_start.map_or(start, |it| it.min(start));
         let offsets = ReplicaOffsets {
             is_tiered: false,
             full_truncation: None,
-            lost_segments_start: None,
+            lost_segments_start,
             log_start: Offset(bounds.start),
             local_start: Offset(bounds.local_start),
-            high_watermark: checkpointed_high_watermark.min(Offset(bounds.durable)).max(Offset(bounds.start)),
+            high_watermark: checkpointed_high_watermark.min(Offset(bounds.durable)).max(deleted_below),
             durable: Offset(bounds.durable),
             log_end: Offset(bounds.end),
             recovered_end: Offset(bounds.end),
@@ -214,7 +230,7 @@ impl ReplicaOffsets {
             high_watermark,
             ..
         } = *self;
-        *self = ReplicaOffsets { lost_segments_start, recovered_end, ..ReplicaOffsets::new(bounds, high_watermark) };
+        *self = ReplicaOffsets { recovered_end, ..ReplicaOffsets::with_lost_segments(bounds, high_watermark, lost_segments_start) };
 
         // Only a full truncation removes the remote tier from the log.
         if is_tiered {
@@ -274,6 +290,16 @@ mod tests {
                 ReplicaOffsets::new(bounds(10, 20, 30), Offset(checkpointed)).high_watermark(),
                 Offset(expected)
             );
+        }
+    }
+
+    #[test]
+    fn lost_segment_files_commit_nothing() {
+        for (checkpointed, expected) in [(0, 10), (15, 15), (35, 35)] {
+            let mut offsets = ReplicaOffsets::with_lost_segments(bounds(30, 40, 40), Offset(checkpointed), Some(Offset(10)));
+            offsets.reload_after_recovery(bounds(30, 40, 40));
+            offsets.resolve_lost_segments_start(bounds(10, 40, 40));
+            assert_eq!(values(&offsets), [10, 10, expected, 40, 40]);
         }
     }
 

@@ -65,14 +65,14 @@ pub enum NodeError {
     },
 }
 
-/// The binary that `BINARY_VARIABLE` names, or else the one in this program's directory or its parent, where cargo puts
-/// a profile's binaries.
+/// The binary that `BINARY_VARIABLE` names, or else the one in the nearest directory above this program. Cargo puts a
+/// test at `PROFILE/build/PACKAGE/HASH/out`, and the binaries in `PROFILE`.
 pub fn find_binary() -> Option<PathBuf> {
     if let Some(named) = std::env::var_os(BINARY_VARIABLE) {
         return Some(named.into());
     }
     let me = std::env::current_exe().ok()?;
-    me.ancestors().skip(1).take(2).map(|folder| folder.join("ringlog")).find(|path| path.is_file())
+    me.ancestors().skip(1).take(5).map(|dir| dir.join("ringlog")).find(|path| path.is_file())
 }
 
 /// The properties that make node `id` a broker and controller of a cluster with a static quorum. Ringlog and Kafka both

@@ -7,6 +7,7 @@ use super::{clear, output_of};
 use crate::check::command;
 use crate::programs;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -46,7 +47,7 @@ requests = { version = "0.1.0", path = "../../testing/requests" }
 transport = { version = "0.1.0", path = "../../transport", features = ["conformance"] }
 transport-quic = { version = "0.1.0", path = "../../transport-quic" }
 transport-tcp = { version = "0.1.0", path = "../../transport-tcp" }
-nix = "0.31"
+nix = "0.32"
 socket2 = "0.6"
 tempfile = "3"
 tokio = "1"
@@ -63,10 +64,15 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
     let externs = resolve(root, &user)?.lines().skip(1).map(|line| as_extern(line, &artifacts)).collect::<Vec<_>>();
     let externs = externs.into_iter().collect::<Result<Vec<_>, _>>()?;
 
+    // Cargo gives each crate its own output directory.
+    let files = artifacts.iter().filter_map(|it| it["filenames"].as_array()).flatten().filter_map(Value::as_str);
+    let dirs = BTreeSet::from_iter(files.filter_map(|file| Path::new(file).parent()));
+    let search_paths = Vec::from_iter(dirs.iter().map(|dir| format!("-Ldependency={}", dir.display())));
+
     let examples = CRATES.iter().map(|(source, options)| (user.join(source), *options));
     for (source, options) in examples.chain([(root.join(OLD_PATHS), &["--crate-type=lib"][..])]) {
         let mut rustc = command(root, "rustc");
-        rustc.args(["--edition=2024", "--emit=metadata", "--cap-lints=allow", "-Ldependency=target/debug/deps"]);
+        rustc.args(["--edition=2024", "--emit=metadata", "--cap-lints=allow"]).args(&search_paths);
         rustc.arg("--out-dir").arg(&user).arg("-L").arg(&user).args(&externs).args(options).arg(&source);
         // The transport's tests name their binary at compile time.
         rustc.env("CARGO_BIN_EXE_ringlog-unix", "ringlog-unix");

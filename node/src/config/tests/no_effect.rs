@@ -117,6 +117,7 @@ fn every_key_is_read_or_reported() {
             "kafka/node-storage/src",
             "kafka/security/src",
             "kafka/protocol/src",
+            "schema-registry/registry/src",
         ]
         .map(|dir| root.join(dir)),
     );

@@ -230,7 +230,10 @@ impl ReplicaOffsets {
             high_watermark,
             ..
         } = *self;
-        *self = ReplicaOffsets { recovered_end, ..ReplicaOffsets::with_lost_segments(bounds, high_watermark, lost_segments_start) };
+        *self = ReplicaOffsets {
+            recovered_end,
+            ..ReplicaOffsets::with_lost_segments(bounds, high_watermark, lost_segments_start)
+        };
 
         // Only a full truncation removes the remote tier from the log.
         if is_tiered {
@@ -296,7 +299,8 @@ mod tests {
     #[test]
     fn lost_segment_files_commit_nothing() {
         for (checkpointed, expected) in [(0, 10), (15, 15), (35, 35)] {
-            let mut offsets = ReplicaOffsets::with_lost_segments(bounds(30, 40, 40), Offset(checkpointed), Some(Offset(10)));
+            let mut offsets =
+                ReplicaOffsets::with_lost_segments(bounds(30, 40, 40), Offset(checkpointed), Some(Offset(10)));
             offsets.reload_after_recovery(bounds(30, 40, 40));
             offsets.resolve_lost_segments_start(bounds(10, 40, 40));
             assert_eq!(values(&offsets), [10, 10, expected, 40, 40]);

@@ -14,6 +14,9 @@ const RANDOM_LOSS_MARGIN: f64 = 1.25;
 const RANDOM_LOSS_LIFE: Duration = Duration::from_secs(10);
 /// Further tolerance in standard deviations, because a round with few packets is a noisy sample.
 const LOSS_DEVIATIONS: f64 = 2.0;
+/// Further tolerance in packets. It favours a flow with a small window, which would otherwise back off from the loss that
+/// larger flows cause in a shallow queue, and starve.
+const LOSS_PACKETS: f64 = 2.0;
 /// The ceiling after loss, as a fraction of the bytes delivered per round trip.
 const LOSS_FACTOR: f64 = 0.9;
 /// As [`LOSS_FACTOR`], after an ECN mark, which always signals congestion. CUBIC uses the same factor.
@@ -90,7 +93,7 @@ impl Ceiling {
         self.lost_bytes += bytes;
         let random = if now < self.decreased_at + RANDOM_LOSS_LIFE { self.random_loss() } else { 0.0 };
         let packets = LOSS_TOLERATED.max(random * RANDOM_LOSS_MARGIN) * (window.max(self.delivered_bytes) / mtu) as f64;
-        if self.lost_bytes as f64 > (packets + LOSS_DEVIATIONS * packets.sqrt() + 1.0) * mtu as f64 {
+        if self.lost_bytes as f64 > (packets + LOSS_DEVIATIONS * packets.sqrt() + LOSS_PACKETS) * mtu as f64 {
             self.decrease(now, window, LOSS_FACTOR);
         }
     }

@@ -285,7 +285,7 @@ fn a_lookup_falls_back_to_other_contexts() {
 
 #[test]
 fn a_byte_order_mark_before_a_schema_is_dropped() {
-    for (format, text) in [("AVRO", r#""int""#), ("PROTOBUF", "message M {}"), ("JSON", "{}")] {
+    for (format, text) in [("AVRO", r#""int""#), ("PROTOBUF", "\nmessage M {}\n"), ("JSON", "{}")] {
         let marked = json!({ "schemaType": format, "schema": format!("\u{feff}{text}") });
         check(
             &Cluster::default().node(),

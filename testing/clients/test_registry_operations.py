@@ -54,6 +54,10 @@ def test_errors_name_commands_instead_of_http_calls(node, tmp_path):
         schemas(node, "config", "advised", "--mode", *mode)
         assert "`ringlog schemas config advised --mode READWRITE`" in refused("register", "advised", valid)
 
+    schemas(node, "config", "--mode", "READONLY")
+    assert "`ringlog schemas config --mode READWRITE`" in refused("register", "frozen", valid)
+    schemas(node, "config", "--mode", "READWRITE")
+
     schemas(node, "config", "advised", "--mode", "READWRITE")
     schemas(node, "delete", "advised")
     assert "--permanent" in refused("delete", "advised", code=5)

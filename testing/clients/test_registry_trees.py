@@ -42,7 +42,9 @@ def test_a_tree_is_registered_in_order_and_only_changes_make_versions(node, tmp_
 
     for fields, verdict in [("string cents = 1;", "not compatible"), ("int64 cents = 1; string currency = 2;", "compatible")]:
         write(vendor, {"bank/money.proto": f"message Money {{ {fields} }}"})
-        _, money, item = schemas(node, "check", *cart, code=1).out.decode().splitlines()
+        checked = schemas(node, "check", *cart, code=1)
+        _, money, item = checked.out.decode().splitlines()
+        assert ("register them" in checked.err) == (verdict == "compatible")
         assert money.startswith("  bank/money.proto") and f"has changed, and is {verdict}" in money
         assert item.startswith("  shop/item.proto") and "was not checked" in item
     assert [(it["subject"], it["version"]) for it in document(node, "register", *cart)["dependencies"]] == [(it, 2) for it in order[:2]]

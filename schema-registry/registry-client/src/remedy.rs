@@ -21,8 +21,8 @@ pub enum Remedy {
 impl Remedy {
     /// Splits a registry's message into the problem and the remedy, if it ends with known advice.
     pub fn split(message: &str) -> Option<(&str, Remedy)> {
-        // This global mode overrides those of the subjects.
-        let is_global = message.contains("(READONLY_OVERRIDE)");
+        // The global mode applies if it overrides those of the subjects, or if the subject has none.
+        let is_global = message.contains("(READONLY_OVERRIDE)") || message.contains("), like the whole registry.");
         let scope = message.strip_prefix("Subject '").and_then(|rest| rest.rsplit_once("' is "));
         let scope = scope.filter(|_| !is_global).map_or("", |it| it.0);
         let set_mode = |mode: &'static str| Remedy::SetMode { scope: scope.to_owned(), mode };
@@ -44,8 +44,10 @@ mod tests {
 
     #[test]
     fn the_mode_is_set_where_it_takes_effect() {
-        for (mode, scope) in [("READONLY", "it's"), ("READONLY_OVERRIDE", "")] {
-            let problem = format!("Subject 'it's' is in read-only mode ({mode}).");
+        for (mode, scope) in
+            [("(READONLY)", "it's"), ("(READONLY_OVERRIDE)", ""), ("(READONLY), like the whole registry", "")]
+        {
+            let problem = format!("Subject 'it's' is in read-only mode {mode}.");
             let message = format!("{problem} Set READWRITE with PUT /mode.");
             let remedy = Remedy::SetMode { scope: scope.to_owned(), mode: "READWRITE" };
             assert_eq!(Remedy::split(&message), Some((problem.as_str(), remedy)));

@@ -8,7 +8,7 @@ pub(crate) mod settings;
 use crate::error::{Code, Result};
 use crate::json::Json;
 use crate::limits::BATCH_BYTES_MAX;
-use crate::record::{self, Record};
+use crate::record::{self, Kind, Record};
 use crate::request::Write;
 use crate::view::{Action, View};
 
@@ -53,7 +53,14 @@ pub(crate) fn decide(view: &View<'_>, write: &Write) -> Result<Decision> {
 fn require_writable(view: &View<'_>, scope: &str) -> Result<()> {
     let mode = view.state.mode(scope);
     if mode.starts_with("READONLY") {
-        let message = format!("Subject '{scope}' is in read-only mode ({mode}). Set READWRITE with PUT /mode.");
+        // Advice to set the subject's own mode would defeat a freeze of the whole registry.
+        let is_inherited = view.state.mode("") == mode && view.state.setting(Kind::Mode, scope).is_none();
+        let problem = match scope {
+            "" => format!("The registry is in read-only mode ({mode})"),
+            _ if is_inherited => format!("Subject '{scope}' is in read-only mode ({mode}), like the whole registry"),
+            _ => format!("Subject '{scope}' is in read-only mode ({mode})"),
+        };
+        let message = format!("{problem}. Set READWRITE with PUT /mode.");
         return Err(Code::NotPermitted.with(message));
     }
     Ok(())

@@ -81,6 +81,7 @@ fn check_dependencies(
         rows.push(json!({"subject": subject, "file": path.display().to_string(), "compatible": is_compatible}));
     }
 
+    let has_incompatible = rows.iter().any(|row| row["compatible"] == false);
     if output == Output::Json {
         let is_new = registry.run(|client| found(client.versions(subject)))?.is_none();
         let document = json!({
@@ -93,6 +94,9 @@ fn check_dependencies(
         for problem in &problems {
             writeln!(io.out, "  {}", escaped(problem))?;
         }
+    }
+    if has_incompatible {
+        return Err(Failure::failed("").hint("make the changed files compatible with their subjects; then check again"));
     }
     Err(Failure::failed("").hint(
         "register them in this order, with `ringlog schemas register SUBJECT FILE` and the same --include and \

@@ -129,6 +129,8 @@ impl Registry {
             failure = failure.hint("`ringlog --registry` starts a broker with a registry");
             failure =
                 failure.hint("--registry-url URL names another registry, as does the property schema.registry.url");
+        } else if matches!(error, Error::Unreachable(why) if why.contains("its certificate")) {
+            failure = failure.hint("--command-config FILE supplies the ssl.truststore.* properties");
         } else if matches!(error, Error::Unreachable(_) | Error::Rejected { code: 404, .. }) {
             failure = failure.hint(
                 "check the URL's scheme, port and path; a registry's port is not the broker's, and is usually 8081",

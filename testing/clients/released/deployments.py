@@ -255,10 +255,7 @@ def verify(home: pathlib.Path, kind: str) -> None:
             assert_same(state_since_0_3(first), expected["since 0.3"])
             group_types.resume(first, expected["member epoch"])
         if "since 0.4" in expected:
-            # Release 0.4 left out the type of an Avro schema.
-            for schema in expected["since 0.4"]["registry /schemas"]:
-                schema.setdefault("schemaType", "AVRO")
-            assert_same(storage.state(first), expected["since 0.4"])
+            assert_same(storage.state(first), with_avro_types(expected["since 0.4"]))
             storage.resume(first)
 
         commit_open_transaction(first, expected["own"]["transactions"]["open"])
@@ -276,6 +273,11 @@ def verify(home: pathlib.Path, kind: str) -> None:
     assert not list(home.glob("*/*-stray")), "a replica or a segment was set aside"
 
 
+def with_avro_types(state: dict) -> dict:
+    """Release 0.4 left out the type of an Avro schema."""
+    return state | {"registry /schemas": [{"schemaType": "AVRO"} | it for it in state["registry /schemas"]]}
+
+
 def verify_restore(home: pathlib.Path) -> None:
     """The backup in an unpacked archive restores into a new node."""
     expected = json.loads((home / "expected.json").read_text())
@@ -284,7 +286,7 @@ def verify_restore(home: pathlib.Path) -> None:
         assert "The cut is consistent" in new.run("restore", new[1].file)
         new.run("cluster", "recover", "--finish")
 
-        assert_same(storage.state(new), expected["since 0.4"])
+        assert_same(storage.state(new), with_avro_types(expected["since 0.4"]))
         assert_same(replicated_state(new), expected["replicated"])
         verify_access(new, home / "client.properties")
         storage.register_new_schema(new)

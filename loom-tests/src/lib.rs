@@ -8,6 +8,10 @@
 //!
 //! This library holds only their shared helpers.
 
+// A dependency only to select its version; see the workspace's Cargo.toml.
+#[cfg(loom)]
+use generator as _;
+
 #[cfg(any(loom, shuttle))]
 mod bed;
 #[cfg(any(loom, shuttle))]

@@ -78,8 +78,12 @@ fn subject(registry: &Client, cluster: &Cluster, name: &str, selector: VersionSe
     let stored = match selector {
         VersionSelector::Number(number) => registry.call("GET", &format!("{path}/{number}?deleted=true"), None)?,
         VersionSelector::Latest => match registry.call("GET", &format!("{path}/latest"), None) {
-            // A soft-deleted subject still has a page.
-            Err(error) if error.is_not_found() => registry.call("GET", &format!("{path}/latest?deleted=true"), None)?,
+            // A soft-deleted subject still has a page, but `latest` never names a deleted version.
+            Err(error) if error.is_not_found() => {
+                let all = registry.call("GET", &format!("{path}?deleted=true"), None)?;
+                let last = all.as_array().into_iter().flatten().filter_map(Value::as_i64).max().ok_or(error)?;
+                registry.call("GET", &format!("{path}/{last}?deleted=true"), None)?
+            }
             result => result?,
         },
     };

@@ -60,7 +60,11 @@ impl Inner {
     pub(super) async fn renew_history(self: &Rc<Self>, renewal: &Renewal) -> Result<Verdict, Failure> {
         let key = keys::history(&renewal.directory);
         let (found, version) = self.fetch_history(&key).await?;
-        match renewal.takeover(found.as_ref(), self.place.get()) {
+        // An unreadable object may have a later token, which a broker with outdated metadata must not replace by its own.
+        let is_unreadable = found.is_none() && version.is_some();
+        let takeover =
+            if is_unreadable { Takeover::AfterWatch } else { renewal.takeover(found.as_ref(), self.place.get()) };
+        match takeover {
             Takeover::Now => {}
             Takeover::Never => return Ok(Verdict::Foreign),
             Takeover::AfterWatch => {
@@ -68,7 +72,7 @@ impl Inner {
                 self.calls.sleep(interval_ms.saturating_mul(2).saturating_add(WATCH_MARGIN_MS).min(WATCH_MS_MAX)).await;
                 match self.fetch_history(&key).await?.0 {
                     later if later == found => {}
-                    Some(later) if !renewal.knows(later.token) => return Ok(Verdict::Foreign),
+                    Some(later) if !is_unreadable && !renewal.knows(later.token) => return Ok(Verdict::Foreign),
                     _ => return Err(Failure::Conflict),
                 }
             }
@@ -89,7 +93,7 @@ impl Inner {
         .inspect(|_| self.has_renewal_failed.set(false))
     }
 
-    /// A damaged object counts as a missing one, except that it has a version to replace.
+    /// A damaged object has no record, but a version to replace.
     async fn fetch_history(&self, key: &str) -> Result<(Option<Record>, Option<Version>), Failure> {
         match self.get_checked(key, None, |bytes| Record::decode(&bytes)).await {
             Ok((record, version)) => Ok((Some(record), Some(version))),

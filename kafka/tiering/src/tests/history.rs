@@ -101,6 +101,21 @@ fn a_damaged_token_is_replaced_and_a_lost_response_is_no_outage() {
 }
 
 #[test]
+fn an_outdated_broker_does_not_replace_a_token_that_it_could_not_read() {
+    let (rig, key) = (renewed(), keys::history("cluster"));
+    let intact = rig.world.store().object(&key).unwrap();
+    rig.world.store().put_now(&key, "damaged".into(), &Condition::None).unwrap();
+
+    let outdated = rig.service.handle_task(renewal(Some(token(1, 5)), token(1, 10), true));
+    let keeper = async {
+        rig.world.sleep_until(rig.world.now_ms() + INTERVAL_MS).await;
+        rig.world.store().put_now(&key, intact.clone(), &Condition::None).unwrap();
+    };
+    assert_eq!(verdict(rig.world.run(join(outdated, keeper)).0), Err(Failure::Conflict));
+    assert_eq!(rig.world.store().object(&key), Some(intact));
+}
+
+#[test]
 fn a_fork_has_the_shared_extents_and_no_older_sequence() {
     let rig = Rig::new();
     rig.fill(150);

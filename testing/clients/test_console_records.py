@@ -213,7 +213,7 @@ def test_throughput_is_recorded_while_no_page_is_open(console):
     console.open("log")
     wait_for(is_recorded, seconds=90)
     assert peak("absent") == 0
-    expect(console.open("topic?name=busy&tab=Throughput").page.get_by_role("img", name=re.compile(r"Records in: .*, max (?!0/s)"))).to_be_visible()
+    expect(console.open("topic?name=busy&tab=Throughput").page.get_by_role("img", name=re.compile(r"Records in: .*, max (?!0.s)"))).to_be_visible()
 
 
 @pytest.mark.full

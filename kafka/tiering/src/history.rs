@@ -42,6 +42,8 @@ pub struct Renewal {
     /// Whether an earlier token that this cluster does not know may be replaced. It is then that of a wiped cluster with the
     /// same id, or of an older copy of the bucket.
     pub may_adopt: bool,
+    /// Whether the broker is in contact with the active controller. If not, the cluster may have drawn later tokens.
+    pub has_controller: bool,
 }
 
 /// The result of a [`Renewal`].

@@ -87,7 +87,8 @@ impl HistoryKeeper {
         (self.writing, self.due_ms) = (Some(next), timer.now_ms + interval_ms);
         let directory = image.bucket_directory().unwrap_or_default().into();
         let (written, may_adopt) = (image.written_token(), image.may_adopt_history());
-        Some(Renewal { directory, written, next, interval_ms, is_confirmed, may_adopt })
+        let has_controller = !image.health().has_lost_controller;
+        Some(Renewal { directory, written, next, interval_ms, is_confirmed, may_adopt, has_controller })
     }
 
     pub(crate) fn handle_result(&mut self, result: Result<Reply, Failure>, now_ms: u64) {

@@ -60,7 +60,11 @@ impl Inner {
     pub(super) async fn renew_history(self: &Rc<Self>, renewal: &Renewal) -> Result<Verdict, Failure> {
         let key = keys::history(&renewal.directory);
         let (found, version) = self.fetch_history(&key).await?;
-        // An unreadable object may have a later token, which a broker with outdated metadata must not replace by its own.
+        // A broker with outdated metadata that restored a lost object would look like another history to its own cluster.
+        if found.is_none() && !renewal.has_controller {
+            return Err(Failure::Conflict);
+        }
+        // It notices only after a while that it has lost the controller, and an unreadable object may have a later token.
         let is_unreadable = found.is_none() && version.is_some();
         let takeover =
             if is_unreadable { Takeover::AfterWatch } else { renewal.takeover(found.as_ref(), self.place.get()) };

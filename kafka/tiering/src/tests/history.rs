@@ -27,6 +27,7 @@ fn renewal(written: Option<Token>, next: Token, is_confirmed: bool) -> Task {
         next,
         interval_ms: INTERVAL_MS,
         is_confirmed,
+        has_controller: true,
     })
 }
 
@@ -113,6 +114,24 @@ fn an_outdated_broker_does_not_replace_a_token_that_it_could_not_read() {
     };
     assert_eq!(verdict(rig.world.run(join(outdated, keeper)).0), Err(Failure::Conflict));
     assert_eq!(rig.world.store().object(&key), Some(intact));
+}
+
+#[test]
+fn a_broker_without_a_controller_renews_its_token_but_restores_no_lost_one() {
+    let key = keys::history("cluster");
+    let isolated = || {
+        let Task::RenewHistory(renewal) = renewal(Some(token(1, 10)), token(1, 20), true) else { unreachable!() };
+        Task::RenewHistory(Renewal { has_controller: false, ..renewal })
+    };
+    assert_eq!(renew(&renewed(), isolated()).0, Ok(Verdict::Renewed));
+
+    for contents in [None, Some("damaged")] {
+        let rig = Rig::new();
+        contents.iter().for_each(|it| _ = rig.world.store().put_now(&key, (*it).into(), &Condition::None).unwrap());
+        assert_eq!(renew(&rig, isolated()).0, Err(Failure::Conflict));
+        assert_eq!(rig.world.store().object(&key), contents.map(Into::into));
+        assert_eq!(renew(&rig, renewal(Some(token(1, 40)), token(1, 50), true)).0, Ok(Verdict::Renewed));
+    }
 }
 
 #[test]

@@ -129,7 +129,7 @@ impl Producer<'_> {
     ) -> Result<T, Failure> {
         let end = Instant::now() + REQUEST_TIMEOUT;
         loop {
-            let (code, wanted) = read(self.connection.ask(version, request)?.read());
+            let (code, wanted) = read(self.connection.call(version, request)?.read());
             match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
                 ErrorCode::None => return Ok(wanted),
                 code if code.is_retriable() && Instant::now() < end => std::thread::sleep(RETRY_BACKOFF),

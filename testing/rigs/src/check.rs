@@ -1,13 +1,13 @@
 //! Checks a partition's log against the clients' history. Pure: no I/O and no clock.
 
-use crate::history::{Acked, PlaceHistory};
-use crate::places::Place;
+use crate::history::{Acked, PartitionHistory};
+use crate::partitions::Partition;
 use crate::record::Identity;
 use std::collections::BTreeMap;
 
 /// A partition, read from its first offset to its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct LogContents {
     /// The log start offset.
     pub start: i64,
     /// The offset after the last record.
@@ -24,10 +24,10 @@ pub struct Found {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     /// Acknowledged records are missing.
-    #[error("{place}: {missing} of the acknowledged records {acked:?} are lost; the log has {start}..{end}")]
+    #[error("{partition}: {missing} of the acknowledged records {acked:?} are lost; the log has {start}..{end}")]
     Lost {
         /// The partition.
-        place: String,
+        partition: String,
         /// The batch.
         acked: Acked,
         /// The number of its records that are missing.
@@ -38,20 +38,20 @@ pub enum Violation {
         end: i64,
     },
     /// An acknowledged batch is at a different offset than the response reported.
-    #[error("{place}: the acknowledged batch {acked:?} lies elsewhere, at {at}")]
+    #[error("{partition}: the acknowledged batch {acked:?} is at another offset, {at}")]
     Moved {
         /// The partition.
-        place: String,
+        partition: String,
         /// The batch.
         acked: Acked,
         /// The actual offset of its first record.
         at: i64,
     },
     /// The log end or the committed offset has moved back from a previously observed value.
-    #[error("{place}: {what} reached {reached}, but the log or the commit is back at {now}")]
+    #[error("{partition}: {what} reached {reached}, but the log or the commit is back at {now}")]
     Regressed {
         /// The partition.
-        place: String,
+        partition: String,
         /// What observed the higher offset.
         what: &'static str,
         /// The offset that was observed.
@@ -60,28 +60,28 @@ pub enum Violation {
         now: i64,
     },
     /// A consumer saw a different batch at this offset.
-    #[error("{place}: the batch at {base} is not the one that a consumer saw there")]
+    #[error("{partition}: the batch at {base} is not the one that a consumer saw there")]
     Changed {
         /// The partition.
-        place: String,
+        partition: String,
         /// The batch's base offset.
         base: i64,
     },
     /// A record is in the log twice.
-    #[error("{place}: {identity:?} is there twice, the second time at {at}")]
+    #[error("{partition}: {identity:?} is duplicated at {at}")]
     Duplicated {
         /// The partition.
-        place: String,
+        partition: String,
         /// The record.
         identity: Identity,
         /// Its second offset.
         at: i64,
     },
     /// A record follows one that was sent after it, or an earlier record is missing.
-    #[error("{place}: {identity:?} at {at} follows sequence {before:?} of the same producer")]
+    #[error("{partition}: {identity:?} at {at} follows sequence {before:?} of the same producer")]
     Reordered {
         /// The partition.
-        place: String,
+        partition: String,
         /// The record.
         identity: Identity,
         /// Its offset.
@@ -90,40 +90,40 @@ pub enum Violation {
         before: Option<u64>,
     },
     /// No producer sent this record to this partition.
-    #[error("{place}: nobody sent the record at {at} ({identity:?})")]
+    #[error("{partition}: no producer sent the record at {at} ({identity:?})")]
     Phantom {
         /// The partition.
-        place: String,
+        partition: String,
         /// Its offset.
         at: i64,
         /// The identity in the value, if the value is valid.
         identity: Option<Identity>,
     },
     /// The offsets are not consecutive.
-    #[error("{place}: offset {got} where {expected} should be")]
+    #[error("{partition}: offset {got} where {expected} should be")]
     Hole {
         /// The partition.
-        place: String,
+        partition: String,
         /// The actual offset.
         got: i64,
         /// The expected offset.
         expected: i64,
     },
     /// Retention deleted more than its limit allows.
-    #[error("{place}: starts at {start} with {bytes} bytes left, fewer than retention leaves")]
+    #[error("{partition}: starts at {start} with {bytes} bytes left, fewer than retention leaves")]
     Deleted {
         /// The partition.
-        place: String,
+        partition: String,
         /// The log's first offset.
         start: i64,
         /// The bytes that remain.
         bytes: u64,
     },
     /// A producer's next batch was rejected as out of order.
-    #[error("{place}: error {code} for the next sequence {sequence} of producer {producer}")]
-    Refused {
+    #[error("{partition}: error {code} for the next sequence {sequence} of producer {producer}")]
+    Rejected {
         /// The partition.
-        place: String,
+        partition: String,
         /// Kafka's error code.
         code: i16,
         /// The producer.
@@ -132,8 +132,8 @@ pub enum Violation {
         sequence: u64,
     },
     /// A producer id was allocated twice.
-    #[error("producer id {producer_id} was handed out twice")]
-    IdTwice {
+    #[error("producer id {producer_id} was allocated twice")]
+    DuplicateProducerId {
         /// The id.
         producer_id: i64,
     },
@@ -174,23 +174,24 @@ impl Violation {
             Violation::Duplicated { .. } => (Class::Duplicated, 1),
             Violation::Moved { .. } | Violation::Reordered { .. } | Violation::Hole { .. } => (Class::Reordered, 1),
             Violation::Phantom { .. } => (Class::Phantom, 1),
-            Violation::Refused { .. } | Violation::IdTwice { .. } | Violation::Topic { .. } | Violation::Node(_) => {
-                (Class::Other, 1)
-            }
+            Violation::Rejected { .. }
+            | Violation::DuplicateProducerId { .. }
+            | Violation::Topic { .. }
+            | Violation::Node(_) => (Class::Other, 1),
         }
     }
 }
 
-/// Returns all violations in one partition. `number` is its index in the list of places, and `is_idempotent` tells
-/// whether a producer is idempotent.
+/// Returns all violations in one partition. `number` is its index in the list of partitions, and `is_idempotent`
+/// returns whether a producer is idempotent.
 pub fn check(
     number: usize,
-    place: &Place,
-    history: &PlaceHistory,
-    found: &Found,
+    partition: &Partition,
+    history: &PartitionHistory,
+    found: &LogContents,
     is_idempotent: impl Fn(u32) -> bool,
 ) -> Vec<Violation> {
-    let mut check = Check { number, place, history, found, violations: Vec::new() };
+    let mut check = Check { number, partition, history, found, violations: Vec::new() };
     check.offsets();
     check.identities();
     check.order(is_idempotent);
@@ -201,20 +202,22 @@ pub fn check(
 }
 
 /// Counts the missing records that were acknowledged after a power cut. They are reported, but are not violations.
-pub fn late_and_gone(number: usize, place: &Place, history: &PlaceHistory, found: &Found) -> u64 {
-    let late = PlaceHistory { acked: history.late.clone(), ..PlaceHistory::default() };
-    let mut check = Check { number, place, history: &late, found, violations: Vec::new() };
+pub fn late_lost(number: usize, partition: &Partition, history: &PartitionHistory, found: &LogContents) -> u64 {
+    let late = PartitionHistory { acked: history.late.clone(), ..PartitionHistory::default() };
+    let mut check = Check { number, partition, history: &late, found, violations: Vec::new() };
     check.acknowledged();
-    let missing =
-        check.violations.iter().map(|wrong| if let Violation::Lost { missing, .. } = wrong { *missing } else { 0 });
+    let missing = check
+        .violations
+        .iter()
+        .map(|violation| if let Violation::Lost { missing, .. } = violation { *missing } else { 0 });
     missing.map(u64::from).sum()
 }
 
 struct Check<'a> {
     number: usize,
-    place: &'a Place,
-    history: &'a PlaceHistory,
-    found: &'a Found,
+    partition: &'a Partition,
+    history: &'a PartitionHistory,
+    found: &'a LogContents,
     violations: Vec<Violation>,
 }
 
@@ -223,23 +226,27 @@ impl Check<'_> {
         let mut expected = self.found.start;
         for &(got, _) in &self.found.records {
             if got != expected {
-                self.violations.push(Violation::Hole { place: self.place.to_string(), got, expected });
+                self.violations.push(Violation::Hole { partition: self.partition.to_string(), got, expected });
             }
             expected = got + 1;
         }
         if expected != self.found.end {
-            self.violations.push(Violation::Hole { place: self.place.to_string(), got: self.found.end, expected });
+            self.violations.push(Violation::Hole {
+                partition: self.partition.to_string(),
+                got: self.found.end,
+                expected,
+            });
         }
     }
 
     fn identities(&mut self) {
         for &(at, identity) in &self.found.records {
             let was_sent = |identity: Identity| {
-                identity.place as usize == self.number
+                identity.partition as usize == self.number
                     && self.history.sent.get(&identity.producer).is_some_and(|&next| identity.sequence < next)
             };
             if !identity.is_some_and(was_sent) {
-                self.violations.push(Violation::Phantom { place: self.place.to_string(), at, identity });
+                self.violations.push(Violation::Phantom { partition: self.partition.to_string(), at, identity });
             }
         }
     }
@@ -248,7 +255,7 @@ impl Check<'_> {
     /// retention deleted the first ones.
     fn order(&mut self, is_idempotent: impl Fn(u32) -> bool) {
         let mut last: BTreeMap<u32, u64> = BTreeMap::new();
-        let mut wrong = Vec::new();
+        let mut out_of_order = Vec::new();
         for &(at, identity) in &self.found.records {
             let Some(identity) = identity else { continue };
             let before = last.insert(identity.producer, identity.sequence);
@@ -258,15 +265,15 @@ impl Check<'_> {
             };
             let goes_back = before.is_some_and(|before| identity.sequence <= before);
             if goes_back || (has_gap && is_idempotent(identity.producer)) {
-                wrong.push((at, identity, before));
+                out_of_order.push((at, identity, before));
             }
         }
-        for (at, identity, before) in wrong {
+        for (at, identity, before) in out_of_order {
             let first = self.position_of(identity);
-            let place = self.place.to_string();
+            let partition = self.partition.to_string();
             self.violations.push(match first {
-                Some(first) if first < at => Violation::Duplicated { place, identity, at },
-                _ => Violation::Reordered { place, identity, at, before },
+                Some(first) if first < at => Violation::Duplicated { partition, identity, at },
+                _ => Violation::Reordered { partition, identity, at, before },
             });
         }
     }
@@ -276,7 +283,7 @@ impl Check<'_> {
             match acked.offset {
                 Some(offset) if offset >= self.found.start => self.acknowledged_at(acked, offset),
                 // Retention may have deleted it, which is not a loss.
-                _ if self.place.retained_bytes.is_some() => {}
+                _ if self.partition.retained_bytes.is_some() => {}
                 _ => self.acknowledged_somewhere(acked),
             }
         }
@@ -294,41 +301,41 @@ impl Check<'_> {
     fn acknowledged_somewhere(&mut self, acked: &Acked) {
         let found: Vec<i64> = (0..acked.count).filter_map(|n| self.position_of(self.identity(acked, n))).collect();
         let missing = acked.count - found.len() as u32;
-        let (place, acked) = (self.place.to_string(), *acked);
+        let (partition, acked) = (self.partition.to_string(), *acked);
         if missing > 0 {
-            let Found { start, end, .. } = *self.found;
-            self.violations.push(Violation::Lost { place, acked, missing, start, end });
+            let LogContents { start, end, .. } = *self.found;
+            self.violations.push(Violation::Lost { partition, acked, missing, start, end });
         } else if acked.offset.is_some() {
-            self.violations.push(Violation::Moved { place, acked, at: found[0] });
+            self.violations.push(Violation::Moved { partition, acked, at: found[0] });
         }
     }
 
     fn seen(&mut self) {
-        let PlaceHistory { seen, seen_end, .. } = self.history;
+        let PartitionHistory { seen, seen_end, .. } = self.history;
         if *seen_end > self.found.end {
-            let (place, reached, now) = (self.place.to_string(), *seen_end, self.found.end);
-            self.violations.push(Violation::Regressed { place, what: "a consumer", reached, now });
+            let (partition, reached, now) = (self.partition.to_string(), *seen_end, self.found.end);
+            self.violations.push(Violation::Regressed { partition, what: "a consumer", reached, now });
         }
-        let there: BTreeMap<i64, (i64, u32)> =
+        let in_log: BTreeMap<i64, (i64, u32)> =
             self.found.batches.iter().map(|&(base, next, crc)| (base, (next, crc))).collect();
         for (&base, seen) in seen.range(self.found.start..self.found.end.max(self.found.start)) {
-            if there.get(&base) != Some(&(seen.next, seen.crc)) {
-                self.violations.push(Violation::Changed { place: self.place.to_string(), base });
+            if in_log.get(&base) != Some(&(seen.next, seen.crc)) {
+                self.violations.push(Violation::Changed { partition: self.partition.to_string(), base });
             }
         }
     }
 
     fn retention(&mut self) {
         // The size that retention saw may have included an unacknowledged tail that recovery has since truncated.
-        let left_min = self.place.retained_bytes.map(|bytes| bytes.saturating_sub(TORN_BYTES_MAX));
-        let Found { start, bytes, .. } = *self.found;
+        let left_min = self.partition.retained_bytes.map(|bytes| bytes.saturating_sub(TORN_BYTES_MAX));
+        let LogContents { start, bytes, .. } = *self.found;
         if start > 0 && left_min.is_none_or(|min| bytes < min) {
-            self.violations.push(Violation::Deleted { place: self.place.to_string(), start, bytes });
+            self.violations.push(Violation::Deleted { partition: self.partition.to_string(), start, bytes });
         }
     }
 
     fn identity(&self, acked: &Acked, n: u32) -> Identity {
-        Identity { producer: acked.producer, place: self.number as u32, sequence: acked.first + u64::from(n) }
+        Identity { producer: acked.producer, partition: self.number as u32, sequence: acked.first + u64::from(n) }
     }
 
     fn at(&self, offset: i64) -> Option<Identity> {
@@ -349,15 +356,15 @@ mod tests {
     use super::*;
     use crate::history::Seen;
 
-    const PLACE: Place = Place { topic: "t", partition: 0, retained_bytes: None };
+    const PARTITION: Partition = Partition { topic: "t", index: 0, retained_bytes: None };
 
     fn identity(producer: u32, sequence: u64) -> Identity {
-        Identity { producer, place: 0, sequence }
+        Identity { producer, partition: 0, sequence }
     }
 
     /// Producer 0 is idempotent, 1 is plain; both sent ten records, 0.0-2 and 1.0 were acknowledged, one batch was seen.
-    fn history() -> PlaceHistory {
-        PlaceHistory {
+    fn history() -> PartitionHistory {
+        PartitionHistory {
             sent: BTreeMap::from([(0, 10), (1, 10)]),
             acked: vec![
                 Acked { offset: Some(0), producer: 0, first: 0, count: 3 },
@@ -365,66 +372,72 @@ mod tests {
             ],
             seen: BTreeMap::from([(0, Seen { next: 3, crc: 77 })]),
             seen_end: 3,
-            ..PlaceHistory::default()
+            ..PartitionHistory::default()
         }
     }
 
     /// Builds a log with one record for each entry.
-    fn found(records: &[(u32, u64)]) -> Found {
+    fn found(records: &[(u32, u64)]) -> LogContents {
         let records: Vec<_> =
             (0..).zip(records).map(|(at, &(producer, n))| (at, Some(identity(producer, n)))).collect();
-        Found { end: records.len() as i64, records, batches: vec![(0, 3, 77)], ..Found::default() }
+        LogContents { end: records.len() as i64, records, batches: vec![(0, 3, 77)], ..LogContents::default() }
     }
 
-    fn classes(place: &Place, found: &Found) -> Vec<Class> {
-        check(0, place, &history(), found, |producer| producer == 0).iter().map(|wrong| wrong.class().0).collect()
+    fn classes(partition: &Partition, found: &LogContents) -> Vec<Class> {
+        check(0, partition, &history(), found, |producer| producer == 0)
+            .iter()
+            .map(|violation| violation.class().0)
+            .collect()
     }
 
-    const WHOLE: &[(u32, u64)] = &[(0, 0), (0, 1), (0, 2), (1, 0)];
+    const INTACT: &[(u32, u64)] = &[(0, 0), (0, 1), (0, 2), (1, 0)];
 
     #[test]
-    fn what_was_acknowledged_and_more_is_right() {
-        assert_eq!(classes(&PLACE, &found(WHOLE)), []);
-        let more = [WHOLE, &[(0, 3), (1, 7)]].concat();
-        assert_eq!(classes(&PLACE, &found(&more)), [], "what was sent may be there, a plain producer's with gaps");
-    }
-
-    #[test]
-    fn each_wrong_log_is_told() {
-        let with = |tail: &[(u32, u64)]| found(&[WHOLE, tail].concat());
-        assert_eq!(classes(&PLACE, &found(&WHOLE[..3])), [Class::Lost], "an acknowledged tail");
-        assert_eq!(classes(&PLACE, &with(&[(0, 3), (0, 3)])), [Class::Duplicated]);
-        assert_eq!(classes(&PLACE, &with(&[(1, 5), (1, 4)])), [Class::Reordered]);
-        assert_eq!(classes(&PLACE, &with(&[(0, 4)])), [Class::Reordered], "an idempotent producer leaves no gap");
-        assert_eq!(classes(&PLACE, &with(&[(1, 10)])), [Class::Phantom], "not sent yet");
-        assert_eq!(classes(&PLACE, &with(&[(2, 0)])), [Class::Phantom], "no such producer");
-        assert_eq!(classes(&PLACE, &found(&[(1, 0), (0, 0), (0, 1), (0, 2)])), [Class::Reordered; 2], "moved");
+    fn unacknowledged_records_may_follow_acknowledged_ones() {
+        assert_eq!(classes(&PARTITION, &found(INTACT)), []);
+        let more = [INTACT, &[(0, 3), (1, 7)]].concat();
+        assert_eq!(classes(&PARTITION, &found(&more)), [], "what was sent may be there, a plain producer's with gaps");
     }
 
     #[test]
-    fn bytes_offsets_and_sight_are_held_too() {
-        let mut bad = found(WHOLE);
+    fn each_kind_of_violation_is_reported() {
+        let with = |tail: &[(u32, u64)]| found(&[INTACT, tail].concat());
+        assert_eq!(classes(&PARTITION, &found(&INTACT[..3])), [Class::Lost], "an acknowledged tail");
+        assert_eq!(classes(&PARTITION, &with(&[(0, 3), (0, 3)])), [Class::Duplicated]);
+        assert_eq!(classes(&PARTITION, &with(&[(1, 5), (1, 4)])), [Class::Reordered]);
+        assert_eq!(classes(&PARTITION, &with(&[(0, 4)])), [Class::Reordered], "an idempotent producer leaves no gap");
+        assert_eq!(classes(&PARTITION, &with(&[(1, 10)])), [Class::Phantom], "not sent yet");
+        assert_eq!(classes(&PARTITION, &with(&[(2, 0)])), [Class::Phantom], "no such producer");
+        assert_eq!(classes(&PARTITION, &found(&[(1, 0), (0, 0), (0, 1), (0, 2)])), [Class::Reordered; 2], "moved");
+    }
+
+    #[test]
+    fn values_offsets_and_consumed_batches_are_checked() {
+        let mut bad = found(INTACT);
         bad.records[2].1 = None;
-        assert_eq!(classes(&PLACE, &bad), [Class::Phantom, Class::Lost]);
-        let mut bad = found(WHOLE);
+        assert_eq!(classes(&PARTITION, &bad), [Class::Phantom, Class::Lost]);
+        let mut bad = found(INTACT);
         bad.records[3].0 = 4;
-        assert!(classes(&PLACE, &bad).contains(&Class::Reordered), "a hole in the offsets");
-        let mut bad = found(WHOLE);
+        assert!(classes(&PARTITION, &bad).contains(&Class::Reordered), "a hole in the offsets");
+        let mut bad = found(INTACT);
         bad.batches[0].2 = 78;
-        assert_eq!(classes(&PLACE, &bad), [Class::Lost], "not the bytes that a consumer saw");
+        assert_eq!(classes(&PARTITION, &bad), [Class::Lost], "not the bytes that a consumer saw");
         let mut history = history();
         history.seen_end = 5;
-        let violations = check(0, &PLACE, &history, &found(WHOLE), |_| false);
+        let violations = check(0, &PARTITION, &history, &found(INTACT), |_| false);
         assert!(matches!(violations[..], [Violation::Regressed { reached: 5, now: 4, .. }]));
     }
 
     #[test]
-    fn only_retention_takes_the_beginning_and_only_so_much() {
-        let mut cut = found(WHOLE);
-        (cut.start, cut.bytes) = (3, 1000);
-        cut.records.drain(..3);
-        assert_eq!(classes(&PLACE, &cut), [Class::Lost, Class::Lost], "the records and the start");
-        assert_eq!(classes(&Place { retained_bytes: Some(1000), ..PLACE }, &cut), []);
-        assert_eq!(classes(&Place { retained_bytes: Some(TORN_BYTES_MAX + 1001), ..PLACE }, &cut), [Class::Lost]);
+    fn only_retention_advances_the_log_start_and_within_its_limit() {
+        let mut trimmed = found(INTACT);
+        (trimmed.start, trimmed.bytes) = (3, 1000);
+        trimmed.records.drain(..3);
+        assert_eq!(classes(&PARTITION, &trimmed), [Class::Lost, Class::Lost], "the records and the start");
+        assert_eq!(classes(&Partition { retained_bytes: Some(1000), ..PARTITION }, &trimmed), []);
+        assert_eq!(
+            classes(&Partition { retained_bytes: Some(TORN_BYTES_MAX + 1001), ..PARTITION }, &trimmed),
+            [Class::Lost]
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! The clients' history for one life: what they sent, what was acknowledged at which offset, and what a consumer saw.
+//! The clients' history for one trial: what they sent, what was acknowledged at which offset, and what a consumer saw.
 //! It survives faults, and [`check`](crate::check) compares the log with it.
 
 use crate::check::Violation;
@@ -31,21 +31,21 @@ pub struct Seen {
 
 /// The history of one partition.
 #[derive(Clone, Debug, Default)]
-pub struct PlaceHistory {
+pub struct PartitionHistory {
     /// For each producer, the sequence after the last one sent.
     pub sent: BTreeMap<u32, u64>,
     /// Every acknowledged batch.
     pub acked: Vec<Acked>,
     /// How many of `acked` were found again after a fault.
     pub checked: usize,
-    /// Batches acknowledged after a power cut; see [`History::goes_dark`].
+    /// Batches acknowledged after a power cut; see [`History::begin_power_cut`].
     pub late: Vec<Acked>,
     /// Batches that a consumer saw.
     pub seen: BTreeMap<i64, Seen>,
     /// The offset after the last of them.
     pub seen_end: i64,
     /// The highest offset sent in a commit request.
-    pub commit_asked: i64,
+    pub commit_requested: i64,
     /// The highest offset whose commit was acknowledged.
     pub committed: i64,
 }
@@ -56,19 +56,19 @@ pub enum TopicState {
     /// A request to create or delete it got no response, so it may or may not exist.
     Unknown,
     /// Its creation was acknowledged.
-    Made,
+    Created,
     /// Its deletion was acknowledged.
-    Gone,
+    Deleted,
 }
 
-/// The history of one life, shared by all clients.
+/// The history of one trial, shared by all clients.
 #[derive(Debug)]
 pub struct History {
-    /// Distinguishes this life's record values from those of other lives.
+    /// Distinguishes this trial's record values from those of other trials.
     pub salt: u64,
-    places: Vec<Mutex<PlaceHistory>>,
+    partitions: Vec<Mutex<PartitionHistory>>,
     shared: Mutex<Shared>,
-    is_dark: AtomicBool,
+    is_power_cut: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -79,39 +79,39 @@ struct Shared {
 }
 
 impl History {
-    /// An empty history for `places` partitions.
-    pub fn new(salt: u64, places: usize) -> History {
-        let places = (0..places).map(|_| Mutex::default()).collect();
-        History { salt, places, shared: Mutex::default(), is_dark: AtomicBool::new(false) }
+    /// An empty history for `partitions` partitions.
+    pub fn new(salt: u64, partitions: usize) -> History {
+        let partitions = (0..partitions).map(|_| Mutex::default()).collect();
+        History { salt, partitions, shared: Mutex::default(), is_power_cut: AtomicBool::new(false) }
     }
 
     /// Marks the start of a power cut. A real machine would stop responding, but the process under test keeps running
     /// briefly, and a file system that is shutting down may still report a flush as successful: XFS on Linux 6.18 did
     /// so for 41 of 20,000 fdatasync calls in 250 cuts of a thirty-line test program. Clients therefore check this flag
     /// after each response, and treat the response as never received if it is set.
-    pub fn goes_dark(&self) {
-        self.is_dark.store(true, Ordering::SeqCst);
+    pub fn begin_power_cut(&self) {
+        self.is_power_cut.store(true, Ordering::SeqCst);
     }
 
-    /// Power is back.
-    pub fn is_lit_again(&self) {
-        self.is_dark.store(false, Ordering::SeqCst);
+    /// Marks the end of a power cut.
+    pub fn end_power_cut(&self) {
+        self.is_power_cut.store(false, Ordering::SeqCst);
     }
 
     /// Whether the power is cut, so that a response that has just arrived must be disregarded.
-    pub fn is_dark(&self) -> bool {
-        self.is_dark.load(Ordering::SeqCst)
+    pub fn is_power_cut(&self) -> bool {
+        self.is_power_cut.load(Ordering::SeqCst)
     }
 
     /// Locks the history of one partition.
-    pub fn place(&self, place: usize) -> MutexGuard<'_, PlaceHistory> {
-        self.places[place].lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn partition(&self, partition: usize) -> MutexGuard<'_, PartitionHistory> {
+        self.partitions[partition].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records an allocated producer id. Each id may be allocated only once per life.
-    pub fn handed_out(&self, producer_id: i64) {
-        if !self.is_dark() && !self.shared().producer_ids.insert(producer_id) {
-            self.report(Violation::IdTwice { producer_id });
+    /// Records an allocated producer id. Each id may be allocated only once per trial.
+    pub fn note_producer_id(&self, producer_id: i64) {
+        if !self.is_power_cut() && !self.shared().producer_ids.insert(producer_id) {
+            self.report(Violation::DuplicateProducerId { producer_id });
         }
     }
 
@@ -121,9 +121,9 @@ impl History {
     }
 
     /// Reports the error that ended a client, unless a fault explains it.
-    pub fn report_wrong(&self, result: Result<(), WireError>) {
+    pub fn report_error(&self, result: Result<(), WireError>) {
         if let Err(error) = result
-            && error.is_wrong()
+            && error.is_violation()
         {
             self.report(Violation::Node(error.to_string()));
         }
@@ -146,7 +146,7 @@ impl History {
 
     /// The number of batches acknowledged so far.
     pub fn acknowledged(&self) -> usize {
-        (0..self.places.len()).map(|at| self.place(at).acked.len()).sum()
+        (0..self.partitions.len()).map(|at| self.partition(at).acked.len()).sum()
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {

@@ -8,9 +8,9 @@
 //!     history ──► check ◄── everything read back after the restart
 //! ```
 //!
-//! A run is a series of lives. A life is one data directory that goes through a few dozen faults and is then discarded,
-//! so that reading it back stays fast. A seed reproduces only the plan: the kernel's timing decides what a fault
-//! interrupts. For exactly reproducible runs, use the simulator in `sim`.
+//! A run is a series of trials. A trial is one data directory that goes through a few dozen faults and is then
+//! discarded, so that reading it back stays fast. A seed reproduces only the plan: the kernel's timing decides what a
+//! fault interrupts. For exactly reproducible runs, use the simulator in `sim`.
 //!
 //! [`process`], [`node`] and [`ports`] are also the broker launcher of `node`'s tests and of `bench`.
 
@@ -20,9 +20,8 @@
 pub mod check;
 pub mod consumer;
 pub mod history;
-pub mod life;
 pub mod node;
-pub mod places;
+pub mod partitions;
 pub mod ports;
 pub mod process;
 pub mod producer;
@@ -33,6 +32,7 @@ pub mod requests;
 pub mod run;
 pub mod summary;
 pub mod sys;
+pub mod trial;
 pub mod wire;
 
 pub use loopdisk as disk;

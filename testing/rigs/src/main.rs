@@ -2,18 +2,18 @@
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use rigs::disk::FileSystem;
-use rigs::life::{Fault, LifeOptions, missing};
 use rigs::node::{NodeOptions, find_binary};
 use rigs::run::{RunOptions, run};
 use rigs::summary::Summary;
+use rigs::trial::{Fault, TrialOptions, missing};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Faults that are real: kills or cuts off the binary `ringlog` under load, starts it again, and reads everything back.
+/// Real fault injection: kills `ringlog` or cuts its disk's power under load, restarts it, and reads everything back.
 ///
-/// The binary is the one beside this program, or the one that RINGLOG_BIN names. Ends with 0 when nothing was wrong, and
-/// with 77 when this machine cannot have such faults.
+/// The binary is the one beside this program, or the one that RINGLOG_BIN names. Exits with 0 if there was no
+/// violation, and with 77 if this machine cannot inject the fault.
 #[derive(Parser)]
 struct Cli {
     #[command(subcommand)]
@@ -22,7 +22,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Cmd {
-    /// SIGKILL under load, during starts and during clean stops.
+    /// SIGKILL under load, during startup and during clean shutdown.
     Kill(Options),
     /// Power cuts on a file system of the rig's own on a loop device; needs root.
     Powercut {
@@ -39,31 +39,31 @@ struct Options {
     /// How many faults.
     #[arg(long, default_value_t = 20)]
     times: u64,
-    /// Decides moments, sizes and drivers; a random one if not given.
+    /// Determines fault timing, sizes and drivers; random by default.
     #[arg(long)]
     seed: Option<u64>,
     /// When the node acknowledges.
     #[arg(long, value_enum, default_value_t = Durability::Fsync)]
     durability: Durability,
-    /// The driver of every start; otherwise they take turns by chance.
+    /// The I/O driver; by default, each start picks one at random.
     #[arg(long, value_enum)]
     io: Option<Driver>,
-    /// Where data folders and loop files are made.
+    /// Where log directories and loop device images are created.
     #[arg(long, default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
-    /// Stop here at the latest.
+    /// The time limit of the run.
     #[arg(long, value_name = "MINUTES", default_value_t = 60)]
     minutes: u64,
     /// A bug to plant in the node, which must have been built with `--cfg planted`.
     #[arg(long, value_name = "NAME")]
     planted: Option<String>,
-    /// Succeed when acknowledged records were lost, and end with the first loss.
+    /// Succeed only if acknowledged records are lost, and stop at the first loss.
     #[arg(long)]
     expect_loss: bool,
-    /// Copy the data here when something is wrong with it.
+    /// Copy the data here after a violation.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
-    /// How to say the result.
+    /// The output format.
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
 }
@@ -95,8 +95,8 @@ enum Output {
     Json,
 }
 
-/// As test runners say that a test was skipped.
-const NOT_HERE: u8 = 77;
+/// The exit code that test runners read as a skipped test.
+const SKIPPED: u8 = 77;
 
 fn main() -> ExitCode {
     let (fault, options) = match Cli::parse().command {
@@ -105,10 +105,10 @@ fn main() -> ExitCode {
         Cmd::Powercut { fs: Fs::Xfs, options } => (Fault::PowerCut(FileSystem::Xfs), options),
     };
     if let Some(reason) = missing(fault, &options.dir) {
-        eprintln!("rigs: not here: {reason}");
-        return ExitCode::from(NOT_HERE);
+        eprintln!("rigs: cannot run here: {reason}");
+        return ExitCode::from(SKIPPED);
     }
-    match go(fault, options) {
+    match execute(fault, options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(reason) => {
             eprintln!("rigs: {reason}");
@@ -117,11 +117,11 @@ fn main() -> ExitCode {
     }
 }
 
-fn go(fault: Fault, options: Options) -> Result<(), String> {
+fn execute(fault: Fault, options: Options) -> Result<(), String> {
     let (expects_loss, output) = (options.expect_loss, options.output);
     let may_lose = matches!(fault, Fault::PowerCut(_)) && !matches!(options.durability, Durability::Fsync);
     let options = run_options(fault, options)?;
-    eprintln!("rigs: seed {}, binary {}", options.seed, options.life.node.binary.display());
+    eprintln!("rigs: seed {}, binary {}", options.seed, options.trial.node.binary.display());
     let summary = run(&options, |line| eprintln!("rigs: {line}")).map_err(|error| error.to_string())?;
     match output {
         Output::Text => println!("{summary}"),
@@ -145,7 +145,7 @@ fn run_options(fault: Fault, options: Options) -> Result<RunOptions, String> {
     let binary = find_binary().ok_or("no binary `ringlog` beside this program; build it with `cargo build -p node`")?;
     let node = NodeOptions { binary, durability: durability.into(), io: "auto", shards: 1, planted: options.planted };
     Ok(RunOptions {
-        life: LifeOptions { fault, folder: options.dir, node, io, keep: options.keep },
+        trial: TrialOptions { fault, dir: options.dir, node, io, keep: options.keep },
         times: options.times,
         seed: options.seed.unwrap_or_else(|| u64::from(std::process::id()) ^ since_epoch_ns()),
         time_max: Duration::from_secs(options.minutes * 60),
@@ -157,12 +157,16 @@ fn since_epoch_ns() -> u64 {
     std::time::SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_nanos() as u64)
 }
 
-/// A power cut may take what was acknowledged without a flush; it may still neither double, reorder nor invent.
+/// A power cut may lose records that were acknowledged without a flush, but must not duplicate, reorder or invent any.
 fn verdict(summary: &Summary, expects_loss: bool, may_lose: bool) -> Result<(), String> {
     if expects_loss {
         let missed = || format!("{} faults, and no loss was found where one was planted", summary.faults);
         return if summary.lost > 0 { Ok(()) } else { Err(missed()) };
     }
-    let is_right = summary.duplicated + summary.reordered + summary.phantom == 0;
-    if summary.is_clean() || (may_lose && is_right) { Ok(()) } else { Err("the promise was broken, see above".into()) }
+    let is_consistent = summary.duplicated + summary.reordered + summary.phantom == 0;
+    if summary.is_clean() || (may_lose && is_consistent) {
+        Ok(())
+    } else {
+        Err("a guarantee was violated, see above".into())
+    }
 }

@@ -108,7 +108,7 @@ impl Node {
         if let Some(bug) = &options.planted {
             command.env("RINGLOG_PLANTED", bug);
         }
-        sys::dies_with_us(&mut command);
+        sys::kill_on_parent_exit(&mut command);
         Node::launch(command, |_| {})
     }
 
@@ -135,7 +135,7 @@ impl Node {
                 Ok(line) => line,
                 Err(RecvTimeoutError::Timeout) => break format!("not ready after {} s", timeout.as_secs()),
                 Err(RecvTimeoutError::Disconnected) => {
-                    break format!("it ended at its start with {:?}", self.process.0.wait());
+                    break format!("it exited during startup with {:?}", self.process.0.wait());
                 }
             };
             let address = line.strip_prefix("ready: ").and_then(address_in);

@@ -1,7 +1,7 @@
 //! Starts, signals and waits for a child process, which does not outlive its owner even if that panics.
 //!
-//! Every broker of the rigs, of `node`'s tests and of `bench` runs in a [`Process`]. [`Node`](crate::node::Node) adds what
-//! only `ringlog` has: its ready line.
+//! Every broker of the rigs, of `node`'s tests and of `bench` runs in a [`Process`]. [`Node`](crate::node::Node) adds
+//! what only `ringlog` has: its ready line.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -25,8 +25,8 @@ impl Process {
         command.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn().map(Process)
     }
 
-    /// Starts `command`, and appends its output to the file `log`. Unlike a pipe, that needs no reader thread, which would
-    /// disturb a measurement.
+    /// Starts `command`, and appends its output to the file `log`. Unlike a pipe, that needs no reader thread, which
+    /// would disturb a measurement.
     pub fn spawn_with_log(command: &mut Command, log: &Path) -> io::Result<Process> {
         let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", log.display()));
         let file = File::options().create(true).append(true).open(log).map_err(with_path)?;

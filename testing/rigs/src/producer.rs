@@ -6,7 +6,7 @@
 
 use crate::check::Violation;
 use crate::history::{Acked, History};
-use crate::places::Place;
+use crate::partitions::Partition;
 use crate::random::Random;
 use crate::record::{Identity, value};
 use crate::requests::{self, ProduceEntry, Produced};
@@ -29,7 +29,7 @@ const LONG_BYTES_MAX: usize = 24 << 20;
 const RETAINED_PERCENT: u64 = 96;
 const RECORDS_MAX: u64 = 20;
 const ENTRIES_MAX: u64 = 3;
-/// How long a refused producer waits before it tries again.
+/// How long a producer waits before it retries after an error.
 const BACK_OFF: Duration = Duration::from_millis(3);
 const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 
@@ -41,7 +41,7 @@ pub struct Producer {
     id: Option<(i64, i16)>,
     is_idempotent: bool,
     random: Random,
-    /// The next sequence for each place.
+    /// The next sequence for each partition.
     next: Vec<u64>,
     /// Batches to be sent, or sent again.
     pending: VecDeque<Request>,
@@ -55,7 +55,7 @@ struct Request {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Batch {
-    place: usize,
+    partition: usize,
     first: u64,
     count: u32,
 }
@@ -66,7 +66,7 @@ pub struct Target<'a> {
     /// The broker.
     pub address: SocketAddr,
     /// The partitions.
-    pub places: &'a [Place],
+    pub partitions: &'a [Partition],
     /// Where the clients record their history.
     pub history: &'a History,
     /// Set when the fault has happened.
@@ -76,14 +76,14 @@ pub struct Target<'a> {
 }
 
 impl Producer {
-    /// Creates producer `number` of a life. Even-numbered producers are idempotent.
-    pub fn new(number: u32, places: usize, seed: u64) -> Producer {
+    /// Creates producer `number` of a trial. Even-numbered producers are idempotent.
+    pub fn new(number: u32, partitions: usize, seed: u64) -> Producer {
         Producer {
             number,
             id: None,
             is_idempotent: Producer::is_idempotent(number),
             random: Random::new(seed),
-            next: vec![0; places],
+            next: vec![0; partitions],
             pending: VecDeque::new(),
         }
     }
@@ -102,29 +102,29 @@ impl Producer {
             1 => Some(Duration::from_micros(300)),
             _ => Some(Duration::from_millis(2)),
         };
-        let mut session = Session { producer: self, target, in_flight: VecDeque::new(), refused: VecDeque::new() };
+        let mut session = Session { producer: self, target, in_flight: VecDeque::new(), rejected: VecDeque::new() };
         let result = session.run(pause);
         session.end();
-        target.history.report_wrong(result);
+        target.history.report_error(result);
     }
 
     /// Builds a request for up to three partitions, in ascending order.
-    fn make(&mut self, target: Target<'_>) -> Request {
-        let Target { places, history, .. } = target;
+    fn build_request(&mut self, target: Target<'_>) -> Request {
+        let Target { partitions, history, .. } = target;
         let only_retained = target.is_long && self.random.chance(RETAINED_PERCENT);
         let eligible: Vec<usize> =
-            (0..places.len()).filter(|&at| !only_retained || places[at].retained_bytes.is_some()).collect();
+            (0..partitions.len()).filter(|&at| !only_retained || partitions[at].retained_bytes.is_some()).collect();
         let mut chosen: Vec<usize> = (0..=self.random.below(ENTRIES_MAX))
             .map(|_| eligible[self.random.below(eligible.len() as u64) as usize])
             .collect();
         chosen.sort_unstable();
         chosen.dedup();
-        let batches = chosen.into_iter().map(|place| {
-            let (first, count) = (self.next[place], 1 + self.random.below(RECORDS_MAX) as u32);
-            self.next[place] += u64::from(count);
+        let batches = chosen.into_iter().map(|partition| {
+            let (first, count) = (self.next[partition], 1 + self.random.below(RECORDS_MAX) as u32);
+            self.next[partition] += u64::from(count);
             // Record this before sending, so that the check never takes these records for phantoms.
-            history.place(place).sent.insert(self.number, self.next[place]);
-            Batch { place, first, count }
+            history.partition(partition).sent.insert(self.number, self.next[partition]);
+            Batch { partition, first, count }
         });
         Request { batches: batches.collect() }
     }
@@ -135,7 +135,8 @@ impl Producer {
             builder = builder.producer(id, epoch, batch.first as i32);
         }
         for n in 0..u64::from(batch.count) {
-            let identity = Identity { producer: self.number, place: batch.place as u32, sequence: batch.first + n };
+            let identity =
+                Identity { producer: self.number, partition: batch.partition as u32, sequence: batch.first + n };
             builder.append(TIMESTAMP_MS, None, Some(&value(salt, identity)), &[]);
         }
         builder.build()
@@ -148,7 +149,7 @@ struct Session<'a> {
     target: Target<'a>,
     in_flight: VecDeque<(InFlight, Request)>,
     /// Requests that got an error, oldest first. They are retried only once all later requests have their responses.
-    refused: VecDeque<Request>,
+    rejected: VecDeque<Request>,
 }
 
 impl Session<'_> {
@@ -156,7 +157,7 @@ impl Session<'_> {
         let mut connection = Connection::open(self.target.address)?;
         if self.producer.is_idempotent && self.producer.id.is_none() {
             let id = requests::init_producer_id(&mut connection)?;
-            self.target.history.handed_out(id.0);
+            self.target.history.note_producer_id(id.0);
             self.producer.id = Some(id);
         }
         let (mut bytes, bytes_max) = (0, if self.target.is_long { LONG_BYTES_MAX } else { BYTES_MAX });
@@ -179,21 +180,21 @@ impl Session<'_> {
     }
 
     fn is_backing_off(&self) -> bool {
-        self.producer.is_idempotent && !self.refused.is_empty()
+        self.producer.is_idempotent && !self.rejected.is_empty()
     }
 
     fn send(&mut self, connection: &mut Connection, bytes: &mut usize) -> Result<(), WireError> {
-        let Target { history, places, .. } = self.target;
-        let request = self.producer.pending.pop_front().unwrap_or_else(|| self.producer.make(self.target));
+        let Target { history, partitions, .. } = self.target;
+        let request = self.producer.pending.pop_front().unwrap_or_else(|| self.producer.build_request(self.target));
         let batches: Vec<Vec<u8>> =
             request.batches.iter().map(|batch| self.producer.encode(history.salt, batch)).collect();
         let entries: Vec<ProduceEntry<'_>> = std::iter::zip(&request.batches, &batches)
-            .map(|(batch, bytes)| ProduceEntry { place: &places[batch.place], batch: bytes })
+            .map(|(batch, bytes)| ProduceEntry { partition: &partitions[batch.partition], batch: bytes })
             .collect();
         *bytes += batches.iter().map(Vec::len).sum::<usize>();
         let acks = if self.producer.random.chance(50) { 1 } else { -1 };
         match requests::produce(connection, acks, &entries) {
-            Ok(asked) => self.in_flight.push_back((asked, request)),
+            Ok(sent) => self.in_flight.push_back((sent, request)),
             Err(error) => {
                 // The request may have arrived anyway, after all those in flight.
                 self.producer.pending.push_front(request);
@@ -205,41 +206,41 @@ impl Session<'_> {
 
     /// Receives one response, or sleeps if no request is in flight.
     fn wait(&mut self, connection: &mut Connection) -> Result<(), WireError> {
-        let Some(&(asked, _)) = self.in_flight.front() else {
+        let Some(&(sent, _)) = self.in_flight.front() else {
             if self.producer.is_idempotent {
-                self.send_again();
+                self.requeue();
             }
             std::thread::sleep(BACK_OFF);
             return Ok(());
         };
-        let answers = requests::produced(connection, asked)?;
+        let results = requests::produced(connection, sent)?;
         if let Some((_, request)) = self.in_flight.pop_front() {
-            self.answered(request, &answers);
+            self.handle_response(request, &results);
         }
         Ok(())
     }
 
-    fn answered(&mut self, request: Request, answers: &[Produced]) {
-        let is_first_refusal = self.refused.is_empty();
-        let left: Vec<Batch> =
-            request.batches.into_iter().filter(|batch| !self.settle(batch, answers, is_first_refusal)).collect();
-        if !left.is_empty() {
-            self.refused.push_back(Request { batches: left });
+    fn handle_response(&mut self, request: Request, results: &[Produced]) {
+        let is_first_rejection = self.rejected.is_empty();
+        let unacked: Vec<Batch> =
+            request.batches.into_iter().filter(|batch| !self.settle(batch, results, is_first_rejection)).collect();
+        if !unacked.is_empty() {
+            self.rejected.push_back(Request { batches: unacked });
         }
     }
 
-    /// True when the batch is acknowledged.
-    fn settle(&self, batch: &Batch, answers: &[Produced], is_first_refusal: bool) -> bool {
-        let Target { history, places, .. } = self.target;
-        let place = &places[batch.place];
-        let answer = answers.iter().find(|a| a.topic == place.topic && a.partition == place.partition);
-        let (code, offset) = answer.map_or((ErrorCode::UnknownServerError.code(), -1), |a| (a.code, a.offset));
-        let is_known = code == ErrorCode::DuplicateSequenceNumber.code();
-        if code == 0 || is_known {
-            let offset = (!is_known && offset >= 0).then_some(offset);
+    /// Records the batch's result in the history. Returns true if the batch is acknowledged.
+    fn settle(&self, batch: &Batch, results: &[Produced], is_first_rejection: bool) -> bool {
+        let Target { history, partitions, .. } = self.target;
+        let partition = &partitions[batch.partition];
+        let result = results.iter().find(|a| a.topic == partition.topic && a.partition == partition.index);
+        let (code, offset) = result.map_or((ErrorCode::UnknownServerError.code(), -1), |a| (a.code, a.offset));
+        let is_duplicate = code == ErrorCode::DuplicateSequenceNumber.code();
+        if code == 0 || is_duplicate {
+            let offset = (!is_duplicate && offset >= 0).then_some(offset);
             let acked = Acked { offset, producer: self.producer.number, first: batch.first, count: batch.count };
-            let is_late = history.is_dark();
-            let mut known = history.place(batch.place);
+            let is_late = history.is_power_cut();
+            let mut known = history.partition(batch.partition);
             if is_late {
                 known.late.push(acked)
             } else {
@@ -249,11 +250,11 @@ impl Session<'_> {
         }
         let is_out_of_order = [ErrorCode::OutOfOrderSequenceNumber, ErrorCode::UnknownProducerId]
             .iter()
-            .any(|refusal| refusal.code() == code);
-        if is_out_of_order && is_first_refusal {
+            .any(|error| error.code() == code);
+        if is_out_of_order && is_first_rejection {
             // Everything before it in this partition was acknowledged, so it cannot be out of order.
-            history.report(Violation::Refused {
-                place: place.to_string(),
+            history.report(Violation::Rejected {
+                partition: partition.to_string(),
                 code,
                 producer: self.producer.number,
                 sequence: batch.first,
@@ -263,8 +264,8 @@ impl Session<'_> {
     }
 
     /// Queues all unacknowledged requests for retry, in their original order.
-    fn send_again(&mut self) {
-        while let Some(request) = self.refused.pop_back() {
+    fn requeue(&mut self) {
+        while let Some(request) = self.rejected.pop_back() {
             self.producer.pending.push_front(request);
         }
     }
@@ -278,6 +279,6 @@ impl Session<'_> {
         while let Some((_, request)) = self.in_flight.pop_back() {
             self.producer.pending.push_front(request);
         }
-        self.send_again();
+        self.requeue();
     }
 }

@@ -1,12 +1,12 @@
-//! Self-validating record values. Every byte is derived from the producer, the partition, the sequence and the life's
+//! Self-validating record values. Every byte is derived from the producer, the partition, the sequence and the trial's
 //! salt, so a value that is read back shows whether a producer sent it.
 //!
 //! ```text
-//!  0          4        8          16
-//!  ┌──────────┬────────┬──────────┬──────────────────────────────────────
-//!  │ producer │ place  │ sequence │ random bytes that follow from these …
-//!  │ u32      │ u32    │ u64      │ and the life's salt
-//!  └──────────┴────────┴──────────┴──────────────────────────────────────
+//!  0          4           8          16
+//!  ┌──────────┬───────────┬──────────┬──────────────────────────────────────
+//!  │ producer │ partition │ sequence │ random bytes that follow from these …
+//!  │ u32      │ u32       │ u64      │ and the trial's salt
+//!  └──────────┴───────────┴──────────┴──────────────────────────────────────
 //! ```
 
 use crate::random::Random;
@@ -19,24 +19,24 @@ const LARGE_MIN: u64 = 36_000;
 const LARGE_SPREAD: u64 = 100_000;
 const SMALL_SPREAD: u64 = 400;
 
-/// Who sent a record.
+/// Identifies a record by its producer, partition and sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
-    /// The producer's number within its life.
+    /// The producer's number within its trial.
     pub producer: u32,
-    /// The partition, as its index in [`places`](crate::places).
-    pub place: u32,
+    /// The partition, as its index in [`partitions`](crate::partitions).
+    pub partition: u32,
     /// Counts this producer's records in this partition, from 0.
     pub sequence: u64,
 }
 
-/// The value that belongs to `identity` in the life of `salt`.
+/// The value that belongs to `identity` in the trial of `salt`.
 pub fn value(salt: u64, identity: Identity) -> Vec<u8> {
     let mut random = stream(salt, identity);
     let mut bytes = Vec::with_capacity(len(&mut random) + 8);
     let end = bytes.capacity() - 8;
     bytes.extend_from_slice(&identity.producer.to_be_bytes());
-    bytes.extend_from_slice(&identity.place.to_be_bytes());
+    bytes.extend_from_slice(&identity.partition.to_be_bytes());
     bytes.extend_from_slice(&identity.sequence.to_be_bytes());
     while bytes.len() < end {
         bytes.extend_from_slice(&random.bits().to_be_bytes());
@@ -45,17 +45,17 @@ pub fn value(salt: u64, identity: Identity) -> Vec<u8> {
     bytes
 }
 
-/// The identity in `bytes`, or `None` if no producer of this life sent them.
+/// The identity in `bytes`, or `None` if no producer of this trial sent them.
 pub fn identify(salt: u64, bytes: &[u8]) -> Option<Identity> {
     let producer = u32::from_be_bytes(*bytes.first_chunk()?);
-    let place = u32::from_be_bytes(*bytes.get(4..)?.first_chunk()?);
+    let partition = u32::from_be_bytes(*bytes.get(4..)?.first_chunk()?);
     let sequence = u64::from_be_bytes(*bytes.get(8..)?.first_chunk()?);
-    let identity = Identity { producer, place, sequence };
+    let identity = Identity { producer, partition, sequence };
     (value(salt, identity) == bytes).then_some(identity)
 }
 
-fn stream(salt: u64, Identity { producer, place, sequence }: Identity) -> Random {
-    let mut random = Random::new(salt ^ (u64::from(producer) << 32) ^ u64::from(place));
+fn stream(salt: u64, Identity { producer, partition, sequence }: Identity) -> Random {
+    let mut random = Random::new(salt ^ (u64::from(producer) << 32) ^ u64::from(partition));
     Random::new(random.bits() ^ sequence)
 }
 
@@ -72,15 +72,15 @@ mod tests {
     use super::*;
 
     fn identity(sequence: u64) -> Identity {
-        Identity { producer: 3, place: 5, sequence }
+        Identity { producer: 3, partition: 5, sequence }
     }
 
     #[test]
-    fn a_value_is_known_by_every_byte() {
+    fn every_byte_of_a_value_is_validated() {
         for sequence in 0..100 {
             let good = value(7, identity(sequence));
             assert_eq!(identify(7, &good), Some(identity(sequence)));
-            assert_eq!(identify(8, &good).filter(|_| good.len() > HEADER_LEN), None, "of another life");
+            assert_eq!(identify(8, &good).filter(|_| good.len() > HEADER_LEN), None, "of another trial");
             for at in [0, 4, 8, 15, good.len() - 1] {
                 let mut bad = good.clone();
                 bad[at] ^= 1;
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn some_values_are_received_in_their_place() {
+    fn some_values_are_large_enough_to_be_received_in_place() {
         let large = (0..10_000).filter(|&n| value(1, identity(n)).len() > 32 << 10).count();
         assert!((100..400).contains(&large), "{large} of 10,000");
     }

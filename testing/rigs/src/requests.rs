@@ -1,7 +1,7 @@
 //! One function for each request that the rigs send. Errors that a fault can cause are returned as values. Any other
-//! error code is [`WireError::Refused`].
+//! error code is [`WireError::Rejected`].
 
-use crate::places::Place;
+use crate::partitions::Partition;
 use crate::wire::{Connection, WireError};
 use protocol::ErrorCode;
 use protocol::client::InFlight;
@@ -13,7 +13,7 @@ const TIMEOUT_MS: i32 = 20_000;
 
 /// The special timestamps of ListOffsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Edge {
+pub enum LogBound {
     /// The log's first offset.
     Start,
     /// The high watermark.
@@ -24,14 +24,14 @@ pub enum Edge {
 #[derive(Clone, Copy, Debug)]
 pub struct ProduceEntry<'a> {
     /// Where it goes.
-    pub place: &'a Place,
+    pub partition: &'a Partition,
     /// The batch.
     pub batch: &'a [u8],
 }
 
 /// Sends a Produce request. There must be at most one batch per partition, in ascending order.
 pub fn produce(to: &mut Connection, acks: i16, entries: &[ProduceEntry<'_>]) -> Result<InFlight, WireError> {
-    let request = requests::produce_many(entries.iter().map(|it| (it.place.topic, it.place.partition, it.batch)));
+    let request = requests::produce_many(entries.iter().map(|it| (it.partition.topic, it.partition.index, it.batch)));
     to.send(PRODUCE_VERSION, &produce::ProduceRequest { acks, timeout_ms: TIMEOUT_MS, ..request })
 }
 
@@ -49,15 +49,15 @@ pub struct Produced {
 }
 
 /// Receives the response to a Produce request, with one result per batch.
-pub fn produced(from: &mut Connection, asked: InFlight) -> Result<Vec<Produced>, WireError> {
-    let answer = from.receive::<produce::ProduceRequest<'_>>(asked)?;
+pub fn produced(from: &mut Connection, in_flight: InFlight) -> Result<Vec<Produced>, WireError> {
+    let reply = from.receive::<produce::ProduceRequest<'_>>(in_flight)?;
     let mut all = Vec::new();
-    for topic in &answer.read().responses {
-        all.extend(topic.partition_responses.iter().map(|partition| Produced {
+    for topic in &reply.read().responses {
+        all.extend(topic.partition_responses.iter().map(|entry| Produced {
             topic: topic.name.to_string(),
-            partition: partition.index,
-            code: partition.error_code,
-            offset: partition.base_offset,
+            partition: entry.index,
+            code: entry.error_code,
+            offset: entry.base_offset,
         }));
     }
     Ok(all)
@@ -67,8 +67,8 @@ pub fn produced(from: &mut Connection, asked: InFlight) -> Result<Vec<Produced>,
 pub fn init_producer_id(on: &mut Connection) -> Result<(i64, i16), WireError> {
     let version = 4;
     let request = init_producer_id::InitProducerIdRequest { transactional_id: None, ..Default::default() };
-    let answer = on.ask(version, &request)?;
-    let response = answer.read();
+    let reply = on.call(version, &request)?;
+    let response = reply.read();
     expect_ok("InitProducerId", response.error_code)?;
     Ok((response.producer_id, response.producer_epoch))
 }
@@ -83,8 +83,8 @@ pub fn create_topic(
     let version = 5;
     let mut request = requests::create_topic(name, partitions, 1, configs);
     request.timeout_ms = TIMEOUT_MS;
-    let answer = on.ask(version, &request)?;
-    let response = answer.read();
+    let reply = on.call(version, &request)?;
+    let response = reply.read();
     Ok(response.topics.first().map_or(NO_ENTRY, |topic| topic.error_code))
 }
 
@@ -92,8 +92,8 @@ pub fn create_topic(
 pub fn delete_topic(on: &mut Connection, name: &str) -> Result<i16, WireError> {
     let version = 5;
     let request = delete_topics::DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_topic(name) };
-    let answer = on.ask(version, &request)?;
-    let response = answer.read();
+    let reply = on.call(version, &request)?;
+    let response = reply.read();
     Ok(response.responses.first().map_or(NO_ENTRY, |topic| topic.error_code))
 }
 
@@ -101,20 +101,20 @@ pub fn delete_topic(on: &mut Connection, name: &str) -> Result<i16, WireError> {
 pub fn topics(on: &mut Connection) -> Result<Vec<String>, WireError> {
     let version = 9;
     let request = metadata::MetadataRequest { topics: None, ..Default::default() };
-    let answer = on.ask(version, &request)?;
-    let response = answer.read();
+    let reply = on.call(version, &request)?;
+    let response = reply.read();
     Ok(response.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect())
 }
 
 /// The log start offset or the high watermark.
-pub fn edge(on: &mut Connection, place: &Place, edge: Edge) -> Result<i64, WireError> {
+pub fn list_offset(on: &mut Connection, partition: &Partition, bound: LogBound) -> Result<i64, WireError> {
     let version = 5;
-    let timestamp = if edge == Edge::Start { -2 } else { -1 };
-    let answer = on.ask(version, &requests::list_offsets(place.topic, place.partition, timestamp))?;
-    let response = answer.read();
-    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-    let (code, offset) = partition.map_or((NO_ENTRY, -1), |partition| (partition.error_code, partition.offset));
-    expect_ok(&format!("ListOffsets of {place}"), code)?;
+    let timestamp = if bound == LogBound::Start { -2 } else { -1 };
+    let reply = on.call(version, &requests::list_offsets(partition.topic, partition.index, timestamp))?;
+    let response = reply.read();
+    let entry = response.topics.first().and_then(|topic| topic.partitions.first());
+    let (code, offset) = entry.map_or((NO_ENTRY, -1), |entry| (entry.error_code, entry.offset));
+    expect_ok(&format!("ListOffsets of {partition}"), code)?;
     Ok(offset)
 }
 
@@ -130,24 +130,24 @@ pub struct Fetched<'a> {
 /// Fetches each partition, in ascending order, from its offset. Calls `each` with the index in `wanted` and the result.
 pub fn fetch(
     on: &mut Connection,
-    wanted: &[(&Place, i64)],
+    wanted: &[(&Partition, i64)],
     max_bytes: i32,
     max_wait_ms: i32,
     mut each: impl FnMut(usize, Fetched<'_>),
 ) -> Result<(), WireError> {
-    let entries = wanted.iter().map(|&(place, offset)| (place.topic, place.partition, offset));
+    let entries = wanted.iter().map(|&(partition, offset)| (partition.topic, partition.index, offset));
     let request =
         fetch::FetchRequest { max_wait_ms, min_bytes: 1, max_bytes, ..requests::fetch_many(entries, max_bytes) };
-    let answer = on.ask(FETCH_VERSION, &request)?;
-    let response = answer.read();
+    let reply = on.call(FETCH_VERSION, &request)?;
+    let response = reply.read();
     for topic in &response.responses {
-        for partition in &topic.partitions {
-            let is_it = |(place, _): &(&Place, i64)| {
-                place.topic == &*topic.topic && place.partition == partition.partition_index
+        for entry in &topic.partitions {
+            let is_same = |(partition, _): &(&Partition, i64)| {
+                partition.topic == &*topic.topic && partition.index == entry.partition_index
             };
-            let Some(at) = wanted.iter().position(is_it) else { continue };
-            let records = partition.records.bytes().unwrap_or_default();
-            each(at, Fetched { code: partition.error_code, records });
+            let Some(at) = wanted.iter().position(is_same) else { continue };
+            let records = entry.records.bytes().unwrap_or_default();
+            each(at, Fetched { code: entry.error_code, records });
         }
     }
     expect_ok("Fetch", response.error_code)
@@ -157,28 +157,26 @@ pub fn fetch(
 pub fn find_coordinator(on: &mut Connection, group: &str) -> Result<i16, WireError> {
     let version = 2;
     let request = find_coordinator::FindCoordinatorRequest { key: group.into(), ..Default::default() };
-    Ok(on.ask(version, &request)?.read().error_code)
+    Ok(on.call(version, &request)?.read().error_code)
 }
 
 /// Error code of committing one offset for a group without members.
-pub fn commit(on: &mut Connection, group: &str, place: &Place, offset: i64) -> Result<i16, WireError> {
+pub fn commit(on: &mut Connection, group: &str, partition: &Partition, offset: i64) -> Result<i16, WireError> {
     let version = 7;
-    let answer = on.ask(version, &requests::offset_commit(group, place.topic, place.partition, offset))?;
-    let response = answer.read();
-    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
-    Ok(partition.map_or(NO_ENTRY, |partition| partition.error_code))
+    let reply = on.call(version, &requests::offset_commit(group, partition.topic, partition.index, offset))?;
+    let response = reply.read();
+    let entry = response.topics.first().and_then(|topic| topic.partitions.first());
+    Ok(entry.map_or(NO_ENTRY, |entry| entry.error_code))
 }
 
 /// Error code and committed offset, -1 where nothing was committed.
-pub fn committed(on: &mut Connection, group: &str, place: &Place) -> Result<(i16, i64), WireError> {
+pub fn committed(on: &mut Connection, group: &str, partition: &Partition) -> Result<(i16, i64), WireError> {
     let version = 7;
-    let answer = on.ask(version, &requests::offset_fetch(group, place.topic, place.partition))?;
-    let response = answer.read();
-    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+    let reply = on.call(version, &requests::offset_fetch(group, partition.topic, partition.index))?;
+    let response = reply.read();
+    let entry = response.topics.first().and_then(|topic| topic.partitions.first());
     let code = response.error_code;
-    Ok(partition.map_or((if code == 0 { NO_ENTRY } else { code }, -1), |partition| {
-        (partition.error_code, partition.committed_offset)
-    }))
+    Ok(entry.map_or((if code == 0 { NO_ENTRY } else { code }, -1), |entry| (entry.error_code, entry.committed_offset)))
 }
 
 /// The error code used when a response omits the requested entry.
@@ -186,5 +184,5 @@ const NO_ENTRY: i16 = ErrorCode::UnknownServerError.code();
 
 /// Turns any error code other than success into an error.
 pub fn expect_ok(what: &str, code: i16) -> Result<(), WireError> {
-    if code == 0 { Ok(()) } else { Err(WireError::Refused { what: what.to_owned(), code }) }
+    if code == 0 { Ok(()) } else { Err(WireError::Rejected { what: what.to_owned(), code }) }
 }

@@ -1,25 +1,25 @@
-//! Runs lives one after another until the requested number of faults has been injected.
+//! Runs trials one after another until the requested number of faults has been injected.
 
 use crate::disk;
-use crate::life::{Life, LifeError, LifeOptions};
 use crate::random::Random;
-use crate::read_back::Look;
+use crate::read_back::Report;
 use crate::summary::Summary;
+use crate::trial::{Trial, TrialError, TrialOptions};
 use std::time::{Duration, Instant};
 
 /// The number of faults per data directory.
-const FAULTS_A_LIFE: u64 = 25;
+const FAULTS_PER_TRIAL: u64 = 25;
 /// The most violations that are printed per check.
 const PRINTED_MAX: usize = 3;
 
 /// The configuration of a run.
 #[derive(Clone, Debug)]
 pub struct RunOptions {
-    /// The configuration of each life.
-    pub life: LifeOptions,
+    /// The configuration of each trial.
+    pub trial: TrialOptions,
     /// How many faults.
     pub times: u64,
-    /// Decides the plan: moments, sizes, drivers.
+    /// Determines the plan: fault timing, sizes and drivers.
     pub seed: u64,
     /// The time limit, which ends the run even if faults remain.
     pub time_max: Duration,
@@ -27,58 +27,58 @@ pub struct RunOptions {
     pub until_loss: bool,
 }
 
-/// Performs the run. Calls `tell` with a line for each violation, and periodically with progress.
-pub fn run(options: &RunOptions, mut tell: impl FnMut(&str)) -> Result<Summary, LifeError> {
-    disk::remove_leftovers(&options.life.folder)?;
+/// Performs the run. Calls `log` with a line for each violation, and periodically with progress.
+pub fn run(options: &RunOptions, mut log: impl FnMut(&str)) -> Result<Summary, TrialError> {
+    disk::remove_leftovers(&options.trial.dir)?;
     let begun = Instant::now();
-    let mut summary = Summary::new(options.life.fault, &options.life.node.durability);
+    let mut summary = Summary::new(options.trial.fault, &options.trial.node.durability);
     let mut seeds = Random::new(options.seed);
     while summary.faults < options.times
         && begun.elapsed() < options.time_max
         && !(options.until_loss && summary.lost > 0)
     {
-        let times = (options.times - summary.faults).min(FAULTS_A_LIFE);
-        live(&options.life, seeds.bits(), times, begun + options.time_max, &mut summary, &mut tell)?;
+        let times = (options.times - summary.faults).min(FAULTS_PER_TRIAL);
+        run_trial(&options.trial, seeds.bits(), times, begun + options.time_max, &mut summary, &mut log)?;
         summary.time = begun.elapsed();
-        tell(&format!("{summary}"));
+        log(&format!("{summary}"));
     }
     Ok(summary)
 }
 
-/// Runs one life. It ends at the first violation, which later checks would only repeat.
-fn live(
-    options: &LifeOptions,
+/// Runs one trial. It ends at the first violation, which later checks would only repeat.
+fn run_trial(
+    options: &TrialOptions,
     seed: u64,
     times: u64,
     until: Instant,
     summary: &mut Summary,
-    tell: &mut impl FnMut(&str),
-) -> Result<(), LifeError> {
-    let mut life = Life::begin(options, seed)?;
+    log: &mut impl FnMut(&str),
+) -> Result<(), TrialError> {
+    let mut trial = Trial::begin(options, seed)?;
     for _ in 0..times {
-        let (look, moment) = life.turn()?;
-        let is_wrong = judge(&look, summary, tell);
-        moment.inspect(|&moment| summary.count(moment));
-        if is_wrong || Instant::now() > until {
+        let (report, phase) = trial.run_round()?;
+        let has_violation = record_report(&report, summary, log);
+        phase.inspect(|&phase| summary.count(phase));
+        if has_violation || Instant::now() > until {
             return Ok(());
         }
     }
-    judge(&life.finish()?, summary, tell);
+    record_report(&trial.finish()?, summary, log);
     Ok(())
 }
 
 /// Reports the result of a check. Returns true if it found a violation.
-fn judge(look: &Look, summary: &mut Summary, tell: &mut impl FnMut(&str)) -> bool {
-    summary.add(look);
+fn record_report(report: &Report, summary: &mut Summary, log: &mut impl FnMut(&str)) -> bool {
+    summary.add(report);
     let faults = summary.faults;
-    for violation in look.violations.iter().take(PRINTED_MAX) {
-        tell(&format!("after fault {faults}: {:?}: {violation}", violation.class().0));
+    for violation in report.violations.iter().take(PRINTED_MAX) {
+        log(&format!("after fault {faults}: {:?}: {violation}", violation.class().0));
     }
-    if look.violations.len() > PRINTED_MAX {
-        tell(&format!("… and {} more", look.violations.len() - PRINTED_MAX));
+    if report.violations.len() > PRINTED_MAX {
+        log(&format!("… and {} more", report.violations.len() - PRINTED_MAX));
     }
-    if !look.evidence.is_empty() {
-        tell(&look.evidence);
+    if !report.evidence.is_empty() {
+        log(&report.evidence);
     }
-    !look.violations.is_empty()
+    !report.violations.is_empty()
 }

@@ -1,9 +1,9 @@
-//! What a run found, as one line for people and as JSON for machines.
+//! What a run found, as one line of text and as JSON.
 
 use crate::check::{Class, Violation};
 use crate::disk::FileSystem;
-use crate::life::{Fault, Moment};
-use crate::read_back::Look;
+use crate::read_back::Report;
+use crate::trial::{Fault, Phase};
 use std::fmt;
 use std::time::Duration;
 
@@ -23,18 +23,18 @@ pub struct Summary {
     /// The number of partitions read whose first records retention had deleted.
     pub shortened: u64,
     /// Missing records that were acknowledged after a power cut, when no real client could have received the response.
-    pub late_and_gone: u64,
+    pub late_lost: u64,
     /// Acknowledged records that were looked for after a fault, each counted once.
     pub checked: u64,
     /// Records read, counting every read.
     pub read: u64,
-    /// Acknowledged, seen or committed, and gone.
+    /// Records that were acknowledged, consumed or committed, and are missing.
     pub lost: u64,
-    /// Twice in a log.
+    /// Records that are in a log twice.
     pub duplicated: u64,
-    /// In the wrong place.
+    /// Records out of order or at the wrong offset.
     pub reordered: u64,
-    /// Never sent.
+    /// Records that no producer sent.
     pub phantom: u64,
     /// Other violations, such as a failed start or an unexpected error code.
     pub other: u64,
@@ -52,7 +52,7 @@ impl Summary {
             starts: 0,
             stops: 0,
             shortened: 0,
-            late_and_gone: 0,
+            late_lost: 0,
             checked: 0,
             read: 0,
             lost: 0,
@@ -65,22 +65,22 @@ impl Summary {
     }
 
     /// Counts a fault.
-    pub fn count(&mut self, moment: Moment) {
+    pub fn count(&mut self, phase: Phase) {
         self.faults += 1;
-        match moment {
-            Moment::Start => self.starts += 1,
-            Moment::Stop => self.stops += 1,
-            Moment::Load => {}
+        match phase {
+            Phase::Start => self.starts += 1,
+            Phase::Stop => self.stops += 1,
+            Phase::Load => {}
         }
     }
 
     /// Adds the result of a check.
-    pub fn add(&mut self, look: &Look) {
-        self.checked += look.newly_checked;
-        self.read += look.read;
-        self.shortened += look.shortened;
-        self.late_and_gone += look.late_and_gone;
-        for (class, count) in look.violations.iter().map(Violation::class) {
+    pub fn add(&mut self, report: &Report) {
+        self.checked += report.newly_checked;
+        self.read += report.read;
+        self.shortened += report.shortened;
+        self.late_lost += report.late_lost;
+        for (class, count) in report.violations.iter().map(Violation::class) {
             *match class {
                 Class::Lost => &mut self.lost,
                 Class::Duplicated => &mut self.duplicated,
@@ -91,7 +91,7 @@ impl Summary {
         }
     }
 
-    /// Whether nothing was wrong.
+    /// Whether there was no violation.
     pub fn is_clean(&self) -> bool {
         self.lost + self.duplicated + self.reordered + self.phantom + self.other == 0
     }
@@ -101,7 +101,7 @@ impl Summary {
         serde_json::json!({
             "fault": fault_name(self.fault), "durability": self.durability, "faults": self.faults,
             "at_start": self.starts, "in_stop": self.stops, "partitions_shortened": self.shortened,
-            "late_and_gone": self.late_and_gone,
+            "late_and_gone": self.late_lost,
             "acknowledged_records_checked": self.checked, "records_read": self.read, "lost": self.lost,
             "duplicated": self.duplicated, "reordered": self.reordered, "phantom": self.phantom, "other": self.other,
             "seconds": self.time.as_secs_f64(),
@@ -117,8 +117,9 @@ impl fmt::Display for Summary {
         let (name, seconds) = (fault_name(self.fault), self.time.as_secs_f64());
         write!(
             f,
-            "{faults} x {name} ({starts} at start, {stops} in a clean stop), durability={durability}: {checked} acknowledged records checked, {lost} lost, \
-             {duplicated} duplicated, {reordered} reordered, {phantom} phantom, {other} other violations, {seconds:.1} s"
+            "{faults} x {name} ({starts} at start, {stops} in a clean stop), durability={durability}: \
+             {checked} acknowledged records checked, {lost} lost, {duplicated} duplicated, {reordered} reordered, \
+             {phantom} phantom, {other} other violations, {seconds:.1} s"
         )
     }
 }

@@ -7,7 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// The response timeout in the absence of faults.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
@@ -17,14 +17,14 @@ pub enum WireError {
     Broken(#[from] io::Error),
     /// The response is invalid, which is always a violation.
     #[error(transparent)]
-    Answer(#[from] AnswerError),
+    Response(#[from] AnswerError),
     /// The request could not be encoded.
-    #[error("a request that cannot be written: {0}")]
+    #[error("encoding a request: {0}")]
     Request(#[from] EncodeError),
     /// The broker returned an error for a request that must succeed.
-    #[error("{what}: the broker answered error {code}")]
-    Refused {
-        /// What was asked.
+    #[error("{what}: the broker returned error {code}")]
+    Rejected {
+        /// The request.
         what: String,
         /// Kafka's error code.
         code: i16,
@@ -33,11 +33,11 @@ pub enum WireError {
 
 impl WireError {
     /// Whether this is a wrong response, which no fault can explain.
-    pub fn is_wrong(&self) -> bool {
+    pub fn is_violation(&self) -> bool {
         match self {
             WireError::Broken(error) => error.kind() == io::ErrorKind::InvalidData,
-            WireError::Refused { .. } => false,
-            WireError::Answer(_) | WireError::Request(_) => true,
+            WireError::Rejected { .. } => false,
+            WireError::Response(_) | WireError::Request(_) => true,
         }
     }
 }
@@ -53,7 +53,7 @@ pub struct Connection {
 impl Connection {
     /// A new connection to the broker at `address`.
     pub fn open(address: SocketAddr) -> Result<Connection, WireError> {
-        Connection::open_with_timeout(address, PATIENCE)
+        Connection::open_with_timeout(address, TIMEOUT)
     }
 
     /// As [`Connection::open`], with this timeout for each read and write.
@@ -81,7 +81,7 @@ impl Connection {
     }
 
     /// Sends a request and reads its response.
-    pub fn ask<Q: Api>(&mut self, version: i16, request: &Q) -> Result<Answer<Q>, WireError> {
+    pub fn call<Q: Api>(&mut self, version: i16, request: &Q) -> Result<Answer<Q>, WireError> {
         let in_flight = self.send(version, request)?;
         self.receive(in_flight)
     }

@@ -1,22 +1,22 @@
-//! A few faults of each kind against the binary of this build: what was acknowledged is there, once, in order. The long runs
-//! and the negative controls are `cargo xtask rigs`.
+//! A few faults of each kind against this build's binary: every acknowledged record survives, once and in order. The
+//! long runs and the negative controls are `cargo xtask rigs`.
 
 #![allow(clippy::expect_used, reason = "a broken set-up should fail its test")]
 
 use rigs::disk::FileSystem;
-use rigs::life::{Fault, LifeOptions};
 use rigs::node::{NodeOptions, find_binary};
 use rigs::run::{RunOptions, run};
+use rigs::trial::{Fault, TrialOptions};
 use skips::Need;
 use std::time::Duration;
 
 fn check(fault: Fault, durability: &str, times: u64) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let binary = find_binary().expect("the binary `ringlog` is built: run `cargo build -p node`");
     let io = if skips::require(Need::IoUring) { None } else { Some("posix") };
     let node = NodeOptions { binary, durability: durability.into(), io: "auto", shards: 1, planted: None };
     let options = RunOptions {
-        life: LifeOptions { fault, folder: folder.path().to_owned(), node, io, keep: None },
+        trial: TrialOptions { fault, dir: dir.path().to_owned(), node, io, keep: None },
         times,
         seed: 20_261_125,
         time_max: Duration::from_secs(3600),
@@ -25,7 +25,7 @@ fn check(fault: Fault, durability: &str, times: u64) {
     let summary = run(&options, |line| println!("{line}")).expect("the rig works");
     assert!(summary.is_clean(), "{summary}");
     assert!(summary.faults == times && summary.checked > 0, "it proved nothing: {summary}");
-    let left: Vec<_> = std::fs::read_dir(folder.path()).expect("it is there").flatten().collect();
+    let left: Vec<_> = std::fs::read_dir(dir.path()).expect("it is there").flatten().collect();
     assert!(left.is_empty(), "left behind: {left:?}");
 }
 
@@ -35,7 +35,7 @@ fn kill_9() {
 }
 
 #[test]
-fn kill_9_of_what_was_only_written() {
+fn kill_9_without_fsync() {
     check(Fault::Kill, "none", 4);
 }
 

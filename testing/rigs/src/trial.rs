@@ -1,16 +1,16 @@
-//! The life of one data directory: repeated rounds of start, check, load and fault.
+//! A trial: one data directory that goes through repeated rounds of start, check, load and fault.
 
 use crate::check::Violation;
 use crate::consumer::{self, GROUP};
 use crate::disk::{Disk, DiskError, FileSystem, NAME};
 use crate::history::History;
 use crate::node::{Node, NodeError, NodeOptions, START_MAX};
-use crate::places::{Place, TOPICS, places};
+use crate::partitions::{Partition, TOPICS, partitions};
 use crate::producer::{Producer, Target};
 use crate::random::Random;
-use crate::read_back::{Look, look};
+use crate::read_back::{Report, verify};
 use crate::requests;
-use crate::wire::{Connection, PATIENCE, WireError};
+use crate::wire::{Connection, TIMEOUT, WireError};
 use nix::sys::signal::Signal;
 use std::io;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ const LONG_MS_MAX: u64 = 1_500;
 /// Roughly the duration of a clean shutdown.
 const STOP_US_MAX: u64 = 40_000;
 /// The longest that a node keeps running without its disk before it is killed.
-const DARK_US_MAX: u64 = 20_000;
+const POWERLESS_US_MAX: u64 = 20_000;
 
 /// What happens to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub enum Fault {
 
 /// What the node was doing when the fault hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum Phase {
     /// Starting, including recovery.
     Start,
     /// Serving load.
@@ -56,13 +56,13 @@ pub enum Moment {
     Stop,
 }
 
-/// The configuration of a life.
+/// The configuration of a trial.
 #[derive(Clone, Debug)]
-pub struct LifeOptions {
+pub struct TrialOptions {
     /// Which faults.
     pub fault: Fault,
     /// The parent directory of data directories and disk images.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// How nodes are started; driver and cores differ from start to start unless `io` is fixed.
     pub node: NodeOptions,
     /// The value of `--io`, if it is not to change.
@@ -73,7 +73,7 @@ pub struct LifeOptions {
 
 /// A failure of the rig itself. Incorrect behaviour of the node is a violation instead.
 #[derive(Debug, thiserror::Error)]
-pub enum LifeError {
+pub enum TrialError {
     /// The disk.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -81,108 +81,108 @@ pub enum LifeError {
     #[error(transparent)]
     Node(#[from] NodeError),
     /// A directory could not be created.
-    #[error("a folder in {path}: {error}")]
-    Folder {
+    #[error("creating a directory in {path}: {error}")]
+    Directory {
         /// The parent directory.
         path: PathBuf,
         /// The OS error.
         error: io::Error,
     },
     /// The topics could not be created.
-    #[error("making the topics: {0}")]
+    #[error("creating the topics: {0}")]
     Topics(#[from] WireError),
 }
 
-enum Ground {
-    Folder(TempDir),
+enum Storage {
+    Directory(TempDir),
     Disk(Disk),
 }
 
-/// One data directory and its history. Call [`Life::turn`] for each fault, then [`Life::finish`].
-pub struct Life {
-    options: LifeOptions,
-    ground: Ground,
+/// One data directory and its history. Call [`Trial::run_round`] for each fault, then [`Trial::finish`].
+pub struct Trial {
+    options: TrialOptions,
+    storage: Storage,
     random: Random,
-    places: Vec<Place>,
+    partitions: Vec<Partition>,
     history: History,
     producers: Vec<Producer>,
     has_topics: bool,
     /// The duration of the last completed start.
     start: Duration,
     /// The log tail of the node that the last fault hit.
-    last_words: String,
+    log_before_fault: String,
 }
 
-impl Life {
-    /// Starts a life with an empty directory or disk.
-    pub fn begin(options: &LifeOptions, seed: u64) -> Result<Life, LifeError> {
-        let folder = || {
+impl Trial {
+    /// Starts a trial with an empty directory or disk.
+    pub fn begin(options: &TrialOptions, seed: u64) -> Result<Trial, TrialError> {
+        let temp_dir = || {
             let prefix = format!("{NAME}{}-", std::process::id());
-            let made = tempfile::Builder::new().prefix(&prefix).tempdir_in(&options.folder);
-            made.map_err(|error| LifeError::Folder { path: options.folder.clone(), error })
+            let created = tempfile::Builder::new().prefix(&prefix).tempdir_in(&options.dir);
+            created.map_err(|error| TrialError::Directory { path: options.dir.clone(), error })
         };
-        let ground = match options.fault {
-            Fault::Kill => Ground::Folder(folder()?),
-            Fault::PowerCut(file_system) => Ground::Disk(Disk::make(&options.folder, file_system)?),
+        let storage = match options.fault {
+            Fault::Kill => Storage::Directory(temp_dir()?),
+            Fault::PowerCut(file_system) => Storage::Disk(Disk::make(&options.dir, file_system)?),
         };
-        let places = places();
+        let partitions = partitions();
         let mut random = Random::new(seed);
-        let producers = (0..PRODUCERS).map(|number| Producer::new(number, places.len(), random.bits())).collect();
-        Ok(Life {
+        let producers = (0..PRODUCERS).map(|number| Producer::new(number, partitions.len(), random.bits())).collect();
+        Ok(Trial {
             options: options.clone(),
-            ground,
-            history: History::new(random.bits(), places.len()),
+            storage,
+            history: History::new(random.bits(), partitions.len()),
             producers,
             random,
-            places,
+            partitions,
             has_topics: false,
             start: Duration::from_millis(50),
-            last_words: String::new(),
+            log_before_fault: String::new(),
         })
     }
 
     /// Starts the node, checks the effects of earlier faults, then injects one more. If the check finds a violation,
-    /// the life ends and no fault is injected.
-    pub fn turn(&mut self) -> Result<(Look, Option<Moment>), LifeError> {
+    /// the trial ends and no fault is injected.
+    pub fn run_round(&mut self) -> Result<(Report, Option<Phase>), TrialError> {
         if self.has_topics && self.random.chance(AT_START_PERCENT) {
-            self.strike_a_start()?;
-            return Ok((Look::default(), Some(Moment::Start)));
+            self.inject_during_start()?;
+            return Ok((Report::default(), Some(Phase::Start)));
         }
-        let (mut node, address, look) = match self.start_and_look()? {
+        let (mut node, address, report) = match self.start_and_verify()? {
             Ok(started) => started,
-            Err(violation) => return Ok((Look { violations: vec![violation], ..Look::default() }, None)),
+            Err(violation) => return Ok((Report { violations: vec![violation], ..Report::default() }, None)),
         };
-        if !look.violations.is_empty() {
-            return Ok((look, None));
+        if !report.violations.is_empty() {
+            return Ok((report, None));
         }
-        let moment = self.load_and_strike(&mut node, address)?;
-        Ok((look, Some(moment)))
+        let phase = self.inject_under_load(&mut node, address)?;
+        Ok((report, Some(phase)))
     }
 
     /// Runs the final check.
-    pub fn finish(mut self) -> Result<Look, LifeError> {
-        Ok(match self.start_and_look()? {
-            Ok((_, _, look)) => look,
-            Err(violation) => Look { violations: vec![violation], ..Look::default() },
+    pub fn finish(mut self) -> Result<Report, TrialError> {
+        Ok(match self.start_and_verify()? {
+            Ok((_, _, report)) => report,
+            Err(violation) => Report { violations: vec![violation], ..Report::default() },
         })
     }
 
     fn data(&self) -> PathBuf {
-        match &self.ground {
-            Ground::Folder(folder) => folder.path().join("data"),
-            Ground::Disk(disk) => disk.path().join("data"),
+        match &self.storage {
+            Storage::Directory(dir) => dir.path().join("data"),
+            Storage::Disk(disk) => disk.path().join("data"),
         }
     }
 
     /// Injects a fault while the node may still be starting.
-    fn strike_a_start(&mut self) -> Result<(), LifeError> {
+    fn inject_during_start(&mut self) -> Result<(), TrialError> {
         let mut node = self.spawn()?;
-        let most = (self.start.as_micros() as u64 * 5 / 4).max(1000);
-        std::thread::sleep(Duration::from_micros(self.random.below(most)));
-        self.strike(&mut node)
+        let max_us = (self.start.as_micros() as u64 * 5 / 4).max(1000);
+        std::thread::sleep(Duration::from_micros(self.random.below(max_us)));
+        self.inject(&mut node)
     }
 
-    fn start_and_look(&mut self) -> Result<Result<(Node, SocketAddr, Look), Violation>, LifeError> {
+    fn start_and_verify(&mut self) -> Result<Result<(Node, SocketAddr, Report), Violation>, TrialError> {
         let begun = Instant::now();
         let mut node = self.spawn()?;
         let address = match node.ready(START_MAX) {
@@ -191,20 +191,20 @@ impl Life {
         };
         self.start = begun.elapsed();
         if !self.has_topics {
-            make_topics(address, &self.options.node.durability)?;
+            create_topics(address, &self.options.node.durability)?;
             self.has_topics = true;
-            return Ok(Ok((node, address, Look::default())));
+            return Ok(Ok((node, address, Report::default())));
         }
-        let mut look = look(address, &self.places, &self.history);
-        if !look.violations.is_empty() {
-            look.evidence = self.evidence(&node);
+        let mut report = verify(address, &self.partitions, &self.history);
+        if !report.violations.is_empty() {
+            report.evidence = self.evidence(&node);
         }
-        Ok(Ok((node, address, look)))
+        Ok(Ok((node, address, report)))
     }
 
     /// Collects evidence for debugging: the logs before and after the fault, and a copy of the recovered data.
     fn evidence(&self, node: &Node) -> String {
-        let mut evidence = format!("before the fault:\n{}after it:\n{}", self.last_words, node.log());
+        let mut evidence = format!("before the fault:\n{}after it:\n{}", self.log_before_fault, node.log());
         if let Some(keep) = &self.options.keep {
             let copied = Command::new("cp").arg("-a").args([&self.data(), keep]).status();
             evidence += &format!("data copied to {}: {copied:?}\n", keep.display());
@@ -212,13 +212,13 @@ impl Life {
         evidence
     }
 
-    fn spawn(&mut self) -> Result<Node, LifeError> {
+    fn spawn(&mut self) -> Result<Node, TrialError> {
         let io = self.options.io.unwrap_or(if self.random.chance(50) { "uring" } else { "posix" });
         let options = NodeOptions { io, shards: 1 + self.random.below(2), ..self.options.node.clone() };
         Ok(Node::spawn(&options, &self.data())?)
     }
 
-    fn load_and_strike(&mut self, node: &mut Node, address: SocketAddr) -> Result<Moment, LifeError> {
+    fn inject_under_load(&mut self, node: &mut Node, address: SocketAddr) -> Result<Phase, TrialError> {
         let (stop, is_long) = (AtomicBool::new(false), self.random.chance(LONG_PERCENT));
         let load = match is_long {
             true => Duration::from_millis(LONG_MS_MIN + self.random.below(LONG_MS_MAX - LONG_MS_MIN)),
@@ -226,81 +226,82 @@ impl Life {
         };
         let stopping = self.random.chance(IN_STOP_PERCENT).then(|| self.random.below(STOP_US_MAX));
         let (consumer_seed, admin_seed) = (self.random.bits(), self.random.bits());
-        let dark_us = self.random.below(DARK_US_MAX);
+        let powerless_us = self.random.below(POWERLESS_US_MAX);
         let mut producers = std::mem::take(&mut self.producers);
-        let struck = std::thread::scope(|scope| {
-            let target = Target { address, places: &self.places, history: &self.history, stop: &stop, is_long };
+        let injected = std::thread::scope(|scope| {
+            let target = Target { address, partitions: &self.partitions, history: &self.history, stop: &stop, is_long };
             producers.iter_mut().for_each(|producer| drop(scope.spawn(move || producer.run(target))));
             scope.spawn(move || consumer::consume(target, consumer_seed));
             scope.spawn(move || consumer::administer(target, admin_seed));
             self.await_first_acknowledgement();
             std::thread::sleep(load);
-            self.report_if_ended(node);
+            self.report_if_exited(node);
             if let Some(later) = stopping {
                 node.process.signal_if_running(Signal::SIGTERM);
                 std::thread::sleep(Duration::from_micros(later));
             }
-            let struck = strike(&self.ground, node, &self.history, dark_us);
+            let injected = inject(&self.storage, node, &self.history, powerless_us);
             stop.store(true, Ordering::Relaxed);
-            struck
+            injected
         });
         self.producers = producers;
-        self.last_words = node.log();
-        struck?;
+        self.log_before_fault = node.log();
+        injected?;
         self.power_up()?;
-        Ok(if stopping.is_some() { Moment::Stop } else { Moment::Load })
+        Ok(if stopping.is_some() { Phase::Stop } else { Phase::Load })
     }
 
-    /// On a busy machine every load of a short life could end before any record is acknowledged, which would prove nothing.
+    /// On a busy machine every load of a short trial could end before any record is acknowledged, which would prove
+    /// nothing.
     fn await_first_acknowledgement(&self) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while self.history.acknowledged() == 0 && Instant::now() < until {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
 
-    fn report_if_ended(&self, node: &mut Node) {
+    fn report_if_exited(&self, node: &mut Node) {
         if let Some(status) = node.process.exit_status() {
-            let what = format!("ended by itself with {status} under load; its log ends with:\n{}", node.log());
+            let what = format!("exited unexpectedly with {status} under load; its log ends with:\n{}", node.log());
             self.history.report(Violation::Node(what));
         }
     }
 
-    fn strike(&mut self, node: &mut Node) -> Result<(), LifeError> {
-        let struck = strike(&self.ground, node, &self.history, self.random.below(DARK_US_MAX));
-        self.last_words += &node.log();
-        struck?;
+    fn inject(&mut self, node: &mut Node) -> Result<(), TrialError> {
+        let injected = inject(&self.storage, node, &self.history, self.random.below(POWERLESS_US_MAX));
+        self.log_before_fault += &node.log();
+        injected?;
         self.power_up()
     }
 
-    fn power_up(&self) -> Result<(), LifeError> {
-        if let Ground::Disk(disk) = &self.ground {
+    fn power_up(&self) -> Result<(), TrialError> {
+        if let Storage::Disk(disk) = &self.storage {
             disk.power_up()?;
         }
-        self.history.is_lit_again();
+        self.history.end_power_cut();
         Ok(())
     }
 }
 
 /// Injects the fault. After a power cut, the process keeps running briefly, as on a failing machine.
-fn strike(ground: &Ground, node: &mut Node, history: &History, dark_us: u64) -> Result<(), DiskError> {
-    if let Ground::Disk(disk) = ground {
-        history.goes_dark();
+fn inject(storage: &Storage, node: &mut Node, history: &History, powerless_us: u64) -> Result<(), DiskError> {
+    if let Storage::Disk(disk) = storage {
+        history.begin_power_cut();
         disk.cut_power()?;
-        std::thread::sleep(Duration::from_micros(dark_us));
+        std::thread::sleep(Duration::from_micros(powerless_us));
     }
     node.process.kill();
     Ok(())
 }
 
-fn make_topics(address: SocketAddr, durability: &str) -> Result<(), WireError> {
+fn create_topics(address: SocketAddr, durability: &str) -> Result<(), WireError> {
     let mut connection = Connection::open(address)?;
     for topic in TOPICS {
         let configs = [topic.configs, &[("durability", durability)]].concat();
         let code = requests::create_topic(&mut connection, topic.name, topic.partitions, &configs)?;
         requests::expect_ok(&format!("CreateTopics of {}", topic.name), code)?;
     }
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while requests::find_coordinator(&mut connection, GROUP)? != 0 && Instant::now() < until {
         std::thread::sleep(Duration::from_millis(2));
     }
@@ -308,10 +309,10 @@ fn make_topics(address: SocketAddr, durability: &str) -> Result<(), WireError> {
 }
 
 /// The reason why this machine cannot inject `fault`, or `None` if it can.
-pub fn missing(fault: Fault, folder: &Path) -> Option<String> {
+pub fn missing(fault: Fault, dir: &Path) -> Option<String> {
     match fault {
         Fault::PowerCut(file_system) => file_system.missing(),
-        Fault::Kill if !folder.is_dir() => Some(format!("{} is no folder", folder.display())),
+        Fault::Kill if !dir.is_dir() => Some(format!("{} is not a directory", dir.display())),
         Fault::Kill => None,
     }
 }

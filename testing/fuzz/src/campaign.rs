@@ -4,21 +4,21 @@
 use std::time::{Duration, Instant};
 
 use crate::check::{Cost, INPUT_TIME_MAX, UNTIMED, check};
-use crate::corpus::{Corpus, keep_failed};
+use crate::corpus::{Corpus, save_failure};
 use crate::coverage::Coverage;
 use crate::mutate::{Rng, mutate};
 use crate::{Target, coverage};
 
 /// One target's time slice in a long run.
-const TURN: Duration = Duration::from_millis(500);
+const TIME_SLICE: Duration = Duration::from_millis(500);
 /// The interval between progress reports in a long run.
-const REPORT: Duration = Duration::from_secs(60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of successive mutations of an input before another is picked.
 const DESCENDANTS: usize = 8;
 
 /// The statistics of one target.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Tally {
+pub struct Stats {
     /// The number of inputs run.
     pub executions: u64,
     /// Their total time, including the fuzzer's overhead.
@@ -31,7 +31,7 @@ pub struct Tally {
     pub slowest: Duration,
 }
 
-impl Tally {
+impl Stats {
     fn note(&mut self, cost: &Cost) {
         self.executions += 1;
         self.memory_share = self.memory_share.max(cost.memory_share);
@@ -45,7 +45,7 @@ pub struct Campaign {
     /// The target.
     pub target: &'static Target,
     /// The statistics so far.
-    pub tally: Tally,
+    pub stats: Stats,
     corpus: Corpus,
     coverage: Coverage,
     rng: Rng,
@@ -78,8 +78,8 @@ impl Campaign {
         seed: u64,
         slower: u32,
     ) -> Result<Campaign, String> {
-        let (tally, coverage) = (Tally::default(), Coverage::default());
-        let mut campaign = Campaign { target, tally, corpus, coverage, rng: Rng(seed), input: Vec::new(), slower };
+        let (stats, coverage) = (Stats::default(), Coverage::default());
+        let mut campaign = Campaign { target, stats, corpus, coverage, rng: Rng(seed), input: Vec::new(), slower };
         let begin = Instant::now();
         for index in 0..campaign.corpus.inputs().len() {
             campaign.input.clone_from(&campaign.corpus.inputs()[index]);
@@ -91,15 +91,15 @@ impl Campaign {
                 campaign.corpus.add(&campaign.input);
             }
         }
-        campaign.tally.time += begin.elapsed();
+        campaign.stats.time += begin.elapsed();
         Ok(campaign)
     }
 
     /// Runs mutated inputs until `time` has passed or `executions` more have run.
     pub fn run_for(&mut self, time: Duration, executions: u64) -> Result<(), String> {
         let begin = Instant::now();
-        let end = self.tally.executions.saturating_add(executions);
-        while begin.elapsed() < time && self.tally.executions < end {
+        let end = self.stats.executions.saturating_add(executions);
+        while begin.elapsed() < time && self.stats.executions < end {
             self.input.clear();
             self.input.extend_from_slice(self.corpus.pick(&mut self.rng));
             for _ in 0..DESCENDANTS {
@@ -110,14 +110,14 @@ impl Campaign {
                 }
             }
         }
-        self.tally.time += begin.elapsed();
+        self.stats.time += begin.elapsed();
         Ok(())
     }
 
     /// A one-line summary.
     #[must_use]
     pub fn summary(&self) -> String {
-        let Tally { executions, time, memory_share, peak_bytes, slowest } = self.tally;
+        let Stats { executions, time, memory_share, peak_bytes, slowest } = self.stats;
         let rate = executions as f64 / time.as_secs_f64().max(1e-9);
         format!(
             "{:<18}{executions:>12} inputs {rate:>10.0}/s   memory {:>5.1} % of allowed, {:>6} KiB at most   \
@@ -132,12 +132,12 @@ impl Campaign {
     }
 
     fn run_input(&mut self) -> Result<bool, String> {
-        match check(self.target, &self.input, &mut self.coverage, self.tally.slowest, self.slower) {
+        match check(self.target, &self.input, &mut self.coverage, self.stats.slowest, self.slower) {
             Ok(cost) => {
-                self.tally.note(&cost);
+                self.stats.note(&cost);
                 Ok(cost.is_new)
             }
-            Err(finding) => Err(format!("{}: {finding}; {}", self.target.name, keep_failed(self.target, &self.input))),
+            Err(finding) => Err(format!("{}: {finding}; {}", self.target.name, save_failure(self.target, &self.input))),
         }
     }
 }
@@ -155,16 +155,16 @@ pub fn long_run(targets: &[&'static Target], seed: u64, slower: u32, executions:
             Err(finding) => findings.push(finding),
         }
     }
-    let total = |campaigns: &[(Campaign, bool)]| campaigns.iter().map(|(one, _)| one.tally.executions).sum::<u64>();
+    let total = |campaigns: &[(Campaign, bool)]| campaigns.iter().map(|(one, _)| one.stats.executions).sum::<u64>();
     while total(&campaigns) < executions && campaigns.iter().any(|(_, runs)| *runs) {
         for (campaign, runs) in campaigns.iter_mut().filter(|(_, runs)| *runs) {
-            if let Err(finding) = campaign.run_for(TURN, executions) {
+            if let Err(finding) = campaign.run_for(TIME_SLICE, executions) {
                 eprintln!("{finding}");
                 findings.push(finding);
                 *runs = false;
             }
         }
-        if reported.elapsed() > REPORT {
+        if reported.elapsed() > REPORT_INTERVAL {
             reported = Instant::now();
             println!("{:>6} s: {} inputs", begin.elapsed().as_secs(), total(&campaigns));
         }

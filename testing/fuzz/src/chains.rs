@@ -1,5 +1,5 @@
-//! A peer's certificate chain. The target signs the mutated certificates itself, so that they get past the signature check to the
-//! extensions and name constraints. All have the key of one test keystore.
+//! A peer's certificate chain. The target signs the mutated certificates itself, so that they get past the signature
+//! check to the extensions and name constraints. All have the key of one test keystore.
 
 use crate::meter::unmeasured;
 use rcgen::{
@@ -17,7 +17,7 @@ const ECDSA_WITH_SHA256: &[u8] = b"\x30\x0a\x06\x08\x2a\x86\x48\xce\x3d\x04\x03\
 /// The key, and a verifier that trusts `CN=root` with it.
 static ROOT: LazyLock<(KeyPair, Verifier)> = LazyLock::new(|| {
     let own =
-        Identity::from_store(include_bytes!("../stores/legacy.p12"), Some("secret"), None).expect("a sound store");
+        Identity::from_store(include_bytes!("../stores/legacy.p12"), Some("secret"), None).expect("a valid store");
     let key = KeyPair::try_from(&own.into_parts().1).expect("a P-256 key");
     let root = params("root").self_signed(&key).expect("a certificate").pem();
     (key, Trusted::from_pem(root.as_bytes()).and_then(|it| Verifier::new(&it)).expect("a truststore"))

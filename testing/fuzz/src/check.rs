@@ -37,13 +37,13 @@ pub fn time_allowed(target: &Target, len: usize, slower: u32) -> Duration {
     target.time.unwrap_or(INPUT_TIME_MAX) * len.div_ceil(TIMED_BYTES).max(1) as u32 * slower
 }
 
-/// Runs one input, and fails if it panics or exceeds a limit. An input that takes longer than `noticed` is timed again
-/// by CPU time, which excludes other processes. For `slower`, see [`time_allowed`].
+/// Runs one input, and fails if it panics or exceeds a limit. An input that takes longer than `retime_above` is timed
+/// again by CPU time, which excludes other processes. For `slower`, see [`time_allowed`].
 pub fn check(
     target: &Target,
     input: &[u8],
     coverage: &mut Coverage,
-    noticed: Duration,
+    retime_above: Duration,
     slower: u32,
 ) -> Result<Cost, String> {
     let begin = Instant::now();
@@ -59,11 +59,11 @@ pub fn check(
     if peak > allowed {
         return Err(format!("{} bytes of input took {peak} bytes of memory, {allowed} allowed", input.len()));
     }
-    let most = time_allowed(target, input.len(), slower);
-    if slower != UNTIMED && time > most.min(noticed) {
-        time = best_of(target, input, most);
-        if time > most {
-            return Err(format!("{} bytes of input took {time:?} at best, {most:?} allowed", input.len()));
+    let limit = time_allowed(target, input.len(), slower);
+    if slower != UNTIMED && time > limit.min(retime_above) {
+        time = best_of(target, input, limit);
+        if time > limit {
+            return Err(format!("{} bytes of input took {time:?} at best, {limit:?} allowed", input.len()));
         }
     }
     Ok(Cost { peak_bytes: peak, memory_share: peak as f64 / allowed as f64, time, is_new })

@@ -36,20 +36,20 @@ pub fn metadata_log(mut data: &[u8]) {
             return;
         }
     }
-    unmeasured(|| comes_back(replay.image()));
+    unmeasured(|| assert_round_trip(replay.image()));
 }
 
 /// A snapshot of the first release's metadata, and what it is converted to.
 pub fn released_metadata(data: &[u8]) {
     if let Ok(image) = released::restore(MetadataImage::new(Arc::clone(&SETTINGS)), 7, data) {
-        unmeasured(|| comes_back(&image));
+        unmeasured(|| assert_round_trip(&image));
     }
 }
 
-fn comes_back(image: &MetadataImage) {
+fn assert_round_trip(image: &MetadataImage) {
     let empty = MetadataImage::new(Arc::clone(&SETTINGS));
     let (bytes, mut again) = (snapshot::encode(image), Replay::new(empty.clone()));
-    again.restore(7, &bytes).expect("what was read can be written");
+    again.restore(7, &bytes).expect("decoded data can be encoded");
     assert_eq!(snapshot::encode(again.image()), bytes);
     assert_eq!(diff(&empty, again.image()).len(), image.partition_count());
 }
@@ -74,7 +74,7 @@ pub fn offset_record(mut data: &[u8]) {
     let value = Some(data).filter(|value| !value.is_empty());
     if let Ok(Some((key, value))) = parsers::offset_record(key, value) {
         unmeasured(|| {
-            let again = parsers::offset_record(&key, value.as_deref()).expect("what was read can be written");
+            let again = parsers::offset_record(&key, value.as_deref()).expect("decoded data can be encoded");
             assert_eq!(again, Some((key, value)));
         });
     }
@@ -141,7 +141,7 @@ pub fn metadata_logs() -> Vec<Vec<u8>> {
     let mut kafkas = Vec::new();
     let log = include_bytes!("../../../kafka/broker/tests/kafka_metadata/00000000000000000000.log");
     for batch in iter_batches(log).flatten().filter(|batch| !batch.is_control()) {
-        for record in batch.records(&Limits::default()).expect("sound").iter().flatten() {
+        for record in batch.records(&Limits::default()).expect("valid records").iter().flatten() {
             kafkas.extend(keyed(record.value.unwrap_or_default(), &[]));
         }
     }

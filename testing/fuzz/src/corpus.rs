@@ -14,7 +14,7 @@ const KEPT_MAX: usize = 20_000;
 
 /// The inputs of one target.
 pub struct Corpus {
-    folder: PathBuf,
+    dir: PathBuf,
     inputs: Vec<Vec<u8>>,
 }
 
@@ -22,12 +22,12 @@ impl Corpus {
     /// Seeds, regressions, and what earlier runs kept, the shortest first.
     #[must_use]
     pub fn load(target: &Target) -> (Corpus, Vec<Vec<u8>>) {
-        let folder = home().join("corpus").join(target.name);
-        let mut kept: Vec<Vec<u8>> = files(&folder);
+        let dir = crate_dir().join("corpus").join(target.name);
+        let mut kept: Vec<Vec<u8>> = files(&dir);
         kept.sort_by_key(Vec::len);
         let mut inputs = (target.seeds)();
         inputs.extend(regressions(target));
-        (Corpus { folder, inputs }, kept)
+        (Corpus { dir, inputs }, kept)
     }
 
     /// All inputs.
@@ -54,8 +54,8 @@ impl Corpus {
     pub fn keep(&mut self, input: &[u8]) {
         let before = self.inputs.len();
         self.add(input);
-        if self.inputs.len() > before && fs::create_dir_all(&self.folder).is_ok() {
-            let _ = fs::write(self.folder.join(name_of(input)), input);
+        if self.inputs.len() > before && fs::create_dir_all(&self.dir).is_ok() {
+            let _ = fs::write(self.dir.join(name_of(input)), input);
         }
     }
 }
@@ -63,17 +63,17 @@ impl Corpus {
 /// Inputs that once broke something.
 #[must_use]
 pub fn regressions(target: &Target) -> Vec<Vec<u8>> {
-    files(&home().join("regressions").join(target.name))
+    files(&crate_dir().join("regressions").join(target.name))
 }
 
 /// Saves a failing input so that it can be rerun, and returns where it is.
 #[must_use]
-pub fn keep_failed(target: &Target, input: &[u8]) -> String {
-    let folder = home().join("artifacts");
-    let path = folder.join(format!("{}-{}", target.name, name_of(input)));
-    match fs::create_dir_all(&folder).and_then(|()| fs::write(&path, input)) {
+pub fn save_failure(target: &Target, input: &[u8]) -> String {
+    let dir = crate_dir().join("artifacts");
+    let path = dir.join(format!("{}-{}", target.name, name_of(input)));
+    match fs::create_dir_all(&dir).and_then(|()| fs::write(&path, input)) {
         Ok(()) => format!("the input is in {}", path.display()),
-        Err(error) => format!("the input could not be kept: {error}"),
+        Err(error) => format!("the input could not be saved: {error}"),
     }
 }
 
@@ -81,13 +81,13 @@ fn name_of(input: &[u8]) -> String {
     format!("{:08x}-{}", protocol::crc::crc32c(input), input.len())
 }
 
-fn home() -> PathBuf {
+fn crate_dir() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
 /// The contents of a directory's files, in name order. Empty if the directory does not exist.
-fn files(folder: &PathBuf) -> Vec<Vec<u8>> {
-    let mut paths: Vec<_> = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+fn files(dir: &PathBuf) -> Vec<Vec<u8>> {
+    let mut paths: Vec<_> = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     paths.sort();
     paths.iter().filter_map(|path| fs::read(path).ok()).collect()
 }

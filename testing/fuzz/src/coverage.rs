@@ -130,8 +130,8 @@ fn counters() -> &'static mut [u8] {
         return &mut [];
     }
     // SAFETY: the section lives as long as the program. The instrumented code writes to it too, but on this one thread,
-    // and only between two calls of `begin` and `is_new`; this file's own edges, which it may count meanwhile, are bytes
-    // whose value nobody relies on.
+    // and only between two calls of `begin` and `is_new`. It may count this file's own edges meanwhile, but no code
+    // relies on those bytes.
     unsafe { std::slice::from_raw_parts_mut(start, len) }
 }
 
@@ -144,7 +144,7 @@ fn page_of(counters: &mut [u8], page: usize) -> &mut [u8] {
 mod tests {
     use super::*;
 
-    /// Every magnitude is one bit, and a larger count never has a smaller one's.
+    /// Every bucket is one bit, and a larger count never maps to a lower bit.
     #[test]
     fn magnitudes_are_bits_in_order() {
         let all: Vec<u8> = (0..=255).map(magnitude).collect();
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_new_is_new() {
+    fn only_a_new_bucket_adds_coverage() {
         let mut coverage = Coverage { seen: vec![0; 16], active: Vec::new(), inputs: 0, edges: 0 };
         let mut counts = [0; 16];
         counts[3] = 1;

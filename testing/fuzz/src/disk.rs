@@ -33,9 +33,9 @@ pub fn index(data: &[u8]) {
     unmeasured(|| {
         for probe in [i64::MIN, index.base_offset, index.end_offset, i64::MAX] {
             let (by_offset, by_time) = parsers::positions(&index, probe, probe);
-            assert!(by_offset.max(by_time) <= index.bytes, "{probe}: look at {by_offset} and {by_time}: {index:?}");
+            assert!(by_offset.max(by_time) <= index.bytes, "{probe}: positions {by_offset} and {by_time}: {index:?}");
         }
-        let again = parsers::index_file(&index).expect("what was read can be written");
+        let again = parsers::index_file(&index).expect("decoded data can be encoded");
         assert_eq!(parsers::index(&again), Ok(index));
     });
 }
@@ -43,8 +43,8 @@ pub fn index(data: &[u8]) {
 /// A durable-offset checkpoint.
 pub fn checkpoint(data: &[u8]) {
     let Some(file) = enveloped(2, data) else { return };
-    let Ok((checkpoint, wrong)) = CheckpointFile::from_file(&file) else { return };
-    assert!(wrong.is_none_or(|(at, _)| at < file.len()));
+    let Ok((checkpoint, damage)) = CheckpointFile::from_file(&file) else { return };
+    assert!(damage.is_none_or(|(at, _)| at < file.len()));
     unmeasured(|| {
         assert_eq!(CheckpointFile::from_file(&parsers::checkpoint_file(&checkpoint)), Ok((checkpoint, None)))
     });
@@ -56,7 +56,7 @@ pub fn snapshot(data: &[u8]) {
     let Ok(payload) = parsers::snapshot(&file) else { return };
     unmeasured(|| {
         let again = parsers::sealed(1, None, payload);
-        // Four reserved bytes of the header are not looked at, and padding behind the envelope is ignored.
+        // Four reserved bytes of the header are not checked, and padding after the envelope is ignored.
         assert_eq!(parsers::snapshot(&again), Ok(payload));
         assert_eq!(file[..12], again[..12]);
     });
@@ -84,10 +84,10 @@ pub fn seal(data: &[u8]) {
 pub fn verified(data: &[u8]) {
     let Some((&choice, content)) = data.split_first() else { return };
     let world = SimWorld::new(1);
-    for (name, sound) in sound_folder() {
+    for (name, valid) in valid_log_dir() {
         let path = Path::new("/data").join(name);
-        let is_damaged = FOLDER_FILES[usize::from(choice) % FOLDER_FILES.len()] == name;
-        world.write_file(&path, if is_damaged { content } else { &sound }).expect("a new disk takes any file");
+        let is_damaged = LOG_DIR_FILES[usize::from(choice) % LOG_DIR_FILES.len()] == name;
+        world.write_file(&path, if is_damaged { content } else { &valid }).expect("a write to a new disk succeeds");
     }
     let before = unmeasured(|| contents(&world));
     let found = findings(&world);
@@ -97,7 +97,7 @@ pub fn verified(data: &[u8]) {
     });
 }
 
-const FOLDER_FILES: [&str; 6] = [
+const LOG_DIR_FILES: [&str; 6] = [
     "t-0/00000000000000000000.log",
     "t-0/00000000000000000000.ridx",
     "t-0/partition.metadata",
@@ -106,8 +106,8 @@ const FOLDER_FILES: [&str; 6] = [
     "meta.properties",
 ];
 
-/// Each of [`FOLDER_FILES`] as a node would write it, except the index, which a single segment lacks.
-fn sound_folder() -> [(&'static str, Vec<u8>); 6] {
+/// Each of [`LOG_DIR_FILES`] as a node would write it, except the index, which a single segment lacks.
+fn valid_log_dir() -> [(&'static str, Vec<u8>); 6] {
     let uid = [7; 16];
     let entry = CheckpointEntry { uid, partition: 0, start: 0, durable: 9, active_bytes: 0, header_proof: None };
     let checkpoint = CheckpointFile { incarnation: 8, clean: false, entries: vec![entry] };
@@ -121,7 +121,7 @@ fn sound_folder() -> [(&'static str, Vec<u8>); 6] {
         parsers::checkpoint_file(&checkpoint),
         b"cluster.id=c\nnode.id=1\nversion=1\n".to_vec(),
     ];
-    std::array::from_fn(|at| (FOLDER_FILES[at], files[at].clone()))
+    std::array::from_fn(|at| (LOG_DIR_FILES[at], files[at].clone()))
 }
 
 fn contents(world: &SimWorld) -> Vec<(PathBuf, Vec<u8>)> {
@@ -146,8 +146,8 @@ pub fn text(data: &[u8]) {
         }
         1 => {
             let Some(epochs) = parsers::leader_epochs(text) else { return };
-            let rises = |pair: &[(i32, i64)]| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1;
-            assert!(epochs.entries().windows(2).all(rises), "{epochs:?}");
+            let increases = |pair: &[(i32, i64)]| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1;
+            assert!(epochs.entries().windows(2).all(increases), "{epochs:?}");
             assert!(epochs.entries().iter().all(|(epoch, _)| *epoch >= 0), "{epochs:?}");
         }
         _ => {
@@ -201,7 +201,7 @@ pub fn step(data: &[u8]) {
     }
 }
 
-static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(memory_dir);
+static DIR: LazyLock<tempfile::TempDir> = LazyLock::new(memory_dir);
 
 /// A temporary directory, in memory if possible.
 pub(crate) fn memory_dir() -> tempfile::TempDir {
@@ -214,8 +214,8 @@ pub fn dumped(data: &[u8]) {
     let Some((&choice, content)) = data.split_first() else { return };
     let file =
         ["00000000000000000000.log", "a.log", "00000000000000000000.ridx", "00000000000000000003.rsnap", "a.rckp"];
-    let path = FOLDER.path().join(file[usize::from(choice) % file.len()]);
-    unmeasured(|| std::fs::write(&path, content).expect("memory takes any file"));
+    let path = DIR.path().join(file[usize::from(choice) % file.len()]);
+    unmeasured(|| std::fs::write(&path, content).expect("a write to the temporary directory succeeds"));
     let end = dump(&path, choice >= 128, &mut std::io::sink()).expect("the file can be read");
     if let engine::log::DumpEnd::Bad { position, .. } = end {
         assert!(position <= content.len() as u64, "bad at {position} of {}", content.len());
@@ -288,9 +288,9 @@ pub fn seals() -> Vec<Vec<u8>> {
 
 /// Each file of a log directory, intact and truncated to half.
 #[must_use]
-pub fn data_folders() -> Vec<Vec<u8>> {
+pub fn log_dirs() -> Vec<Vec<u8>> {
     let index = &indexes()[0][1..];
-    let mut files = sound_folder().map(|(_, file)| file);
+    let mut files = valid_log_dir().map(|(_, file)| file);
     files[1] = index.to_vec();
     let halves = files.clone().into_iter().map(|file| file[..file.len() / 2].to_vec());
     let numbered = files.iter().cloned().enumerate().chain(halves.enumerate());

@@ -20,7 +20,7 @@ pub const MEMORY_BYTES_MAX: usize = 1 << 20;
 pub fn stream(data: &[u8]) {
     let Some((&pieces, stream)) = data.split_first() else { return };
     let (frames, reason) = through_transport(stream, 1 << (pieces % 16));
-    let (expect, bad_len) = cut(stream);
+    let (expect, bad_len) = split_frames(stream);
     assert_eq!(
         frames.iter().map(|frame| &frame[..]).collect::<Vec<_>>(),
         expect,
@@ -47,7 +47,7 @@ pub fn quic(data: &[u8]) {
             break;
         }
     }
-    let (expect, bad_len) = cut(stream);
+    let (expect, bad_len) = split_frames(stream);
     let frames = frames.iter().map(|frame| match frame {
         ReceivedFrame::Frame(frame) => &frame[..],
         ReceivedFrame::Placed { .. } => panic!("nothing was placed"),
@@ -64,7 +64,7 @@ pub fn quic(data: &[u8]) {
 }
 
 /// The complete frames of a stream, and the invalid length that ends it, if any.
-fn cut(mut stream: &[u8]) -> (Vec<&[u8]>, Option<i32>) {
+fn split_frames(mut stream: &[u8]) -> (Vec<&[u8]>, Option<i32>) {
     let mut frames = Vec::new();
     while let Some((prefix, rest)) = stream.split_first_chunk() {
         let len = i32::from_be_bytes(*prefix);
@@ -85,7 +85,7 @@ fn through_transport(mut stream: &[u8], piece: usize) -> (Vec<Slice>, CloseReaso
     transport.listen(ListenerId(0));
     let (mut frames, mut accepted) = (Vec::new(), false);
     loop {
-        let Some((token, op)) = transport.poll_op() else { panic!("an open connection neither reads nor ends") };
+        let Some((token, op)) = transport.poll_op() else { panic!("an open connection neither reads nor closes") };
         let (result, op) = match op {
             Op::Accept { .. } if std::mem::replace(&mut accepted, true) => continue,
             Op::Accept { listener, .. } => {

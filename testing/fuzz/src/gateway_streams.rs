@@ -1,4 +1,5 @@
-//! Both directions of a gateway connection. What the gateway forwards must not depend on how the bytes were split into reads.
+//! Both directions of a gateway connection. What the gateway forwards must not depend on how the bytes were split into
+//! reads.
 
 use crate::messages::sample;
 use protocol::client::InFlight;

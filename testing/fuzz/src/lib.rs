@@ -26,12 +26,12 @@ pub mod quic;
 pub mod recovery;
 pub mod requests;
 pub mod schema_registry;
-pub mod secured;
 pub mod seeds;
 pub mod settings;
 pub mod stateful;
 pub mod targets;
 pub mod telemetry;
+pub mod tls_sasl;
 pub mod zookeeper_port;
 
 #[path = "../../../kafka/protocol/tests/messages/sample.rs"]
@@ -99,8 +99,8 @@ const GROUPS: Memory = Memory::Fixed(cluster::GROUPS_BYTES_MAX);
 const CONFIG: Memory = Memory::PerByte(settings::CONFIG_BYTES_PER_BYTE);
 const NODE: Memory = Memory::Fixed(stateful::MEMORY_BYTES_MAX);
 const QUIC: Memory = Memory::Fixed(quic::MEMORY_BYTES_MAX);
-const SECURED: Memory = Memory::Fixed(secured::MEMORY_BYTES_MAX);
-const RULES: Memory = Memory::Fixed(secured::RULES_BYTES_MAX);
+const TLS_SASL: Memory = Memory::Fixed(tls_sasl::MEMORY_BYTES_MAX);
+const RULES: Memory = Memory::Fixed(tls_sasl::RULES_BYTES_MAX);
 const ZOOKEEPER: Memory = Memory::PerByte(zookeeper_port::BYTES_PER_BYTE);
 const TELEMETRY: Memory = Memory::Fixed(telemetry::MEMORY_BYTES_MAX);
 const SCHEMA: Memory = Memory::Fixed(schema_registry::MEMORY_BYTES_MAX);
@@ -117,24 +117,24 @@ pub const TARGETS: &[Target] = &[
     Target::new("large_produce", targets::large_produce, seeds::large_produces, INPUT),
     Target::new("message", messages::message, messages::seeds, INPUT),
     Target::new("response_header", targets::response_header, seeds::response_headers, INPUT),
-    Target::new("answers", targets::answers, seeds::answers, INPUT),
+    Target::new("answers", targets::responses, seeds::responses, INPUT),
     Target::new("record_batch", targets::record_batch, seeds::batches, DECODER),
     // A produced set is tried five times, three of them compressed.
     Target::new("message_set", message_sets::produced, message_sets::sets, SETS).within(100),
     Target::new("message_set_down", message_sets::fetched, message_sets::choices, SETS).within(50),
     Target::new("control_record", targets::control_record, seeds::control_records, INPUT),
     Target::new("crc", targets::crc, seeds::batches, INPUT),
-    Target::new("compression", targets::compression, seeds::plains, DECODER),
+    Target::new("compression", targets::compression, seeds::uncompressed, DECODER),
     Target::new("gzip", targets::gzip, seeds::gzip, DECODER),
     Target::new("snappy", targets::snappy, seeds::snappy, DECODER),
     Target::new("lz4", targets::lz4, seeds::lz4, DECODER),
     Target::new("zstd", targets::zstd, seeds::zstd, DECODER),
     Target::new("subscription", cluster::subscription, cluster::subscriptions, INPUT),
     Target::new("config_value", cluster::config, cluster::configs, INPUT),
-    Target::new("tls_records", secured::records, secured::handshakes, SECURED).within(100),
-    Target::new("subject", secured::subject, secured::certificates, SECURED),
-    Target::new("login", secured::login, secured::logins, SECURED),
-    Target::new("chain", chains::chain, chains::chains, SECURED).within(50),
+    Target::new("tls_records", tls_sasl::records, tls_sasl::handshakes, TLS_SASL).within(100),
+    Target::new("subject", tls_sasl::subject, tls_sasl::certificates, TLS_SASL),
+    Target::new("login", tls_sasl::sasl, tls_sasl::sasl_exchanges, TLS_SASL),
+    Target::new("chain", chains::chain, chains::chains, TLS_SASL).within(50),
     Target::new("zookeeper", zookeeper_port::session, zookeeper_port::sessions, ZOOKEEPER).within(50),
     Target::new("gateway", gateway_streams::connection, gateway_streams::connections, INPUT),
     Target::new("telemetry", telemetry::push, telemetry::pushes, TELEMETRY),
@@ -147,25 +147,25 @@ pub const TARGETS: &[Target] = &[
     Target::new("offset_record", cluster::offset_record, cluster::offset_records, INPUT),
     Target::new("group_log", cluster::group_log, cluster::group_logs, GROUPS),
     // From files.
-    Target::new("recovery", recovery::folder, seeds::folders, RECOVERY),
+    Target::new("recovery", recovery::partition_dir, seeds::partition_dirs, RECOVERY),
     Target::new("segment_step", disk::step, disk::steps, INPUT),
     Target::new("index_file", disk::index, disk::indexes, INPUT),
     Target::new("checkpoint_file", disk::checkpoint, disk::checkpoints, INPUT),
     Target::new("snapshot_file", disk::snapshot, disk::snapshots, INPUT),
     Target::new("seal_file", disk::seal, disk::seals, INPUT),
-    Target::new("verify", disk::verified, disk::data_folders, RECOVERY),
+    Target::new("verify", disk::verified, disk::log_dirs, RECOVERY),
     Target::new("text_file", disk::text, disk::texts, INPUT),
     Target::new("file_name", disk::name, disk::names, INPUT),
     Target::new("dump_log", disk::dumped, disk::dumps, DUMP),
     // Every entry is written again, six bytes for each character, and read once more.
     Target::new("properties", settings::parse, settings::files, INPUT).within(100),
-    // Each unknown key is compared with all known ones. The file is the operator's, so that this need not be cheap.
+    // Each unknown key is compared with all known ones. Only the operator writes the file, so this may be slow.
     Target::new("config_file", settings::config, settings::files, CONFIG).within(2_000),
     Target::new("meta_properties", settings::meta, settings::metas, INPUT),
     // A key store specifies its own number of password hash iterations.
-    Target::new("key_store", secured::store, secured::stores, SECURED).within(1_000),
-    Target::new("mapping_rules", secured::mapping, secured::mappings, RULES).within(2_000),
-    Target::new("jaas", secured::jaas_words, secured::jaas_texts, CONFIG),
+    Target::new("key_store", tls_sasl::store, tls_sasl::stores, TLS_SASL).within(1_000),
+    Target::new("mapping_rules", tls_sasl::mapping, tls_sasl::mappings, RULES).within(2_000),
+    Target::new("jaas", tls_sasl::jaas_config, tls_sasl::jaas_texts, CONFIG),
     // A whole transport.
     Target::new("quic", quic::script, quic::scripts, QUIC).within(1_000),
     // A whole node.

@@ -1,9 +1,9 @@
-//! The runner for stable Rust. `cargo xtask fuzz` builds it with the compiler's counters, which tell what is new.
+//! The runner for stable Rust. `cargo xtask fuzz` builds it with the compiler's coverage counters.
 //!
 //! `fuzz TARGET|all|list [--seconds N] [--executions N] [--mutations N] [--seed N] [--slower N] [--input FILE]`.
-//! With `--mutations`, each target gets a fixed number of inputs and none is timed. With `--executions`, the targets take
-//! turns until so many inputs were run in all; else each runs for the seconds. `--slower N` lets every input take N times as
-//! long, for builds without optimization and machines that do other things too.
+//! With `--mutations`, each target gets a fixed number of inputs and none is timed. With `--executions`, the targets
+//! run round-robin for that many inputs in total. Otherwise each runs for `--seconds`. `--slower N` multiplies the time
+//! limit of each input by N, for unoptimized builds and busy machines.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -8,7 +8,8 @@ use std::io::Read as _;
 use crate::meter::unmeasured;
 use crate::targets::{DECODER_BYTES_MAX, OUTPUT_BYTES_MAX, sample_batch};
 
-/// Memory of a conversion: a decoder, a message or a record in it, what is compressed again, and the result, each while it grows.
+/// The memory limit of a conversion: a decoder, one message or record, the data to recompress, and the result, each
+/// while its buffer grows.
 pub const MEMORY_BYTES_MAX: usize = DECODER_BYTES_MAX + 8 * OUTPUT_BYTES_MAX;
 
 /// The length of a message's prefix and checksum, which precede the magic.
@@ -34,42 +35,40 @@ fn down_rules(magic: Magic) -> DownRules {
 
 /// A produced message set, tried unchanged, with corrected checksums, and inside a wrapper.
 pub fn produced(data: &[u8]) {
-    take(data);
+    up_convert(data);
     let sealed = unmeasured(|| resealed(data));
-    take(&sealed);
+    up_convert(&sealed);
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4] {
         let wrapped = unmeasured(|| wrapper(codec, &sealed));
-        take(&wrapped);
+        up_convert(&wrapped);
     }
 }
 
-fn take(set: &[u8]) {
-    let shown = messages(set).take_while(Result::is_ok).count();
-    assert!(shown <= set.len() / 26, "{shown} messages of {} bytes", set.len());
+fn up_convert(set: &[u8]) {
+    let count = messages(set).take_while(Result::is_ok).count();
+    assert!(count <= set.len() / 26, "{count} messages of {} bytes", set.len());
     let Ok(batch) = up(set, &up_rules()) else { return };
     unmeasured(|| {
         let rules = ProduceRules::new(usize::MAX, Depth::Deep);
         let rules = ProduceRules { limits: Limits { decompressed_bytes_max: 4 * OUTPUT_BYTES_MAX }, ..rules };
-        let valid = validate_produce(&batch, &rules).expect("what was converted is a batch as producers send it");
+        let valid = validate_produce(&batch, &rules).expect("an up-converted batch is valid for Produce");
         let magic = if set[TO_MAGIC] == 0 { Magic::V0 } else { Magic::V1 };
-        there_and_back(&batch, &valid.batch, magic);
+        assert_round_trip(&batch, &valid.batch, magic);
     });
 }
 
 /// Down-converting an up-converted batch and up-converting it again must give the same batch.
-fn there_and_back(batch: &[u8], view: &BatchView<'_>, magic: Magic) {
+fn assert_round_trip(batch: &[u8], view: &BatchView<'_>, magic: Magic) {
     let rules = DownRules { limits: Limits { decompressed_bytes_max: 4 * OUTPUT_BYTES_MAX }, ..down_rules(magic) };
     let Down { set, next_offset } = down([batch], &rules).expect("records that were just written can be read");
     assert_eq!(next_offset, Some(view.next_offset()));
     let wide = UpRules { plain_bytes_max: 4 * OUTPUT_BYTES_MAX, batch_bytes_max: 4 * OUTPUT_BYTES_MAX, ..up_rules() };
-    let again = up(&set, &UpRules { message_bytes_max: 4 * OUTPUT_BYTES_MAX, ..wide }).expect("a set of ours");
-    let (again, _) = BatchView::parse(&again).expect("a batch of ours");
+    let again =
+        up(&set, &UpRules { message_bytes_max: 4 * OUTPUT_BYTES_MAX, ..wide }).expect("a down-converted set is valid");
+    let (again, _) = BatchView::parse(&again).expect("an up-converted batch is valid");
     assert_eq!((again.codec(), again.record_count()), (view.codec(), view.record_count()));
     let plain = |view: &BatchView<'_>| {
-        view.records(&Limits { decompressed_bytes_max: 4 * OUTPUT_BYTES_MAX })
-            .expect("records of ours")
-            .bytes()
-            .to_vec()
+        view.records(&Limits { decompressed_bytes_max: 4 * OUTPUT_BYTES_MAX }).expect("valid records").bytes().to_vec()
     };
     assert_eq!(plain(&again), plain(view));
 }
@@ -89,8 +88,11 @@ pub fn fetched(data: &[u8]) {
         let whole: Vec<Message<'_>> = all.by_ref().map_while(Result::ok).collect();
         assert!(whole.iter().all(|message| message.magic == magic));
         let len: usize = whole.iter().map(message_len).sum();
-        let cut = len < set.len();
-        assert!(!cut || (whole.is_empty() && set.len() == bytes_max), "only a first message is cut, and at the limit");
+        let is_truncated = len < set.len();
+        assert!(
+            !is_truncated || (whole.is_empty() && set.len() == bytes_max),
+            "only a first message is truncated, at the limit"
+        );
         assert!(set.len() <= bytes_max || whole.len() == 1, "{} bytes for {bytes_max}", set.len());
         let ends: Vec<i64> = iter_batches(batches).flatten().map(|batch| batch.next_offset()).collect();
         assert!(next_offset.is_none_or(|next| ends.contains(&next)), "{next_offset:?} of {ends:?}");
@@ -132,19 +134,19 @@ fn crc32(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0, |crc: u32, byte| (0..8).fold(crc ^ u32::from(*byte), |crc, _| bit(crc)))
 }
 
-/// A set of each magic and codec, two messages in a row, and what is in a wrapper.
+/// A set of each magic and codec, two messages in a row, and the inner set of a wrapper.
 #[must_use]
 pub fn sets() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for magic in [Magic::V0, Magic::V1] {
         for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4] {
-            let set = down([&sample_batch(codec)[..]], &down_rules(magic)).expect("a sample of ours").set;
+            let set = down([&sample_batch(codec)[..]], &down_rules(magic)).expect("a valid sample").set;
             if let Some(Ok(Message { value: Some(value), .. })) = messages(&set).next()
                 && codec == Codec::Gzip
             {
                 let mut inner = Vec::new();
-                let mut decoder = Decoder::new(codec, value, OUTPUT_BYTES_MAX).expect("a stream of ours");
-                decoder.read_to_end(&mut inner).expect("a stream of ours");
+                let mut decoder = Decoder::new(codec, value, OUTPUT_BYTES_MAX).expect("a valid stream");
+                decoder.read_to_end(&mut inner).expect("a valid stream");
                 seeds.push(inner);
             }
             seeds.push([&set[..], &set].concat());

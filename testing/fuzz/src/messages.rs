@@ -72,7 +72,7 @@ pub fn message(data: &[u8]) {
     meter::unmeasured(|| {
         let what = || format!("{} v{version}", message.name);
         let first = (message.encode)(bytes, version);
-        assert!(first.len() <= taken, "{}: {taken} bytes came back as {}", what(), first.len());
+        assert!(first.len() <= taken, "{}: {taken} bytes were re-encoded as {}", what(), first.len());
         assert_eq!(message.decode(&first, version), Some(first.len()), "{}", what());
         assert_eq!((message.encode)(&first, version), first, "{}", what());
     });
@@ -84,8 +84,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (which, message) in MESSAGES.iter().enumerate() {
         for version in message.versions.iter() {
-            let place = [which as u8, ((which >> 8) << 7) as u8 | (version - message.versions.min) as u8];
-            seeds.extend((0..2).map(|seed| [&place[..], &(message.sample)(seed, version)].concat()));
+            let selector = [which as u8, ((which >> 8) << 7) as u8 | (version - message.versions.min) as u8];
+            seeds.extend((0..2).map(|seed| [&selector[..], &(message.sample)(seed, version)].concat()));
         }
     }
     seeds

@@ -26,7 +26,7 @@ fn subtract(bytes: usize) {
 unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         add(layout.size());
-        // SAFETY: the caller's promises to us are those that `System` asks for.
+        // SAFETY: the caller guarantees the same preconditions that `System` requires.
         unsafe { System.alloc(layout) }
     }
 

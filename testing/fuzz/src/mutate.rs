@@ -23,7 +23,7 @@ const BYTES: [u8; 8] = [0, 1, 2, 3, 0x7f, 0x80, 0xfe, 0xff];
 const INTEGERS: [i32; 8] = [0, 1, -1, 2, 1 << 16, 1 << 24, i32::MAX, i32::MIN];
 const VARINTS: [&[u8]; 4] =
     [&[0x80, 0x01], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0xfe, 0xff, 0xff, 0xff, 0x0f], &[0x80; 6]];
-/// Sections of tagged fields (KIP-482): one unknown, two of the same number, one that claims more than there is, one
+/// Sections of tagged fields (KIP-482): one unknown, two with the same tag, one longer than its data, one
 /// nested in another, a count without fields.
 const TAGS: [&[u8]; 5] = [&[1, 9, 3, 1, 2, 3], &[2, 0, 1, 0, 0, 1, 0], &[1, 0, 0x7f], &[1, 5, 4, 1, 0, 1, 0], &[0x20]];
 /// Inputs do not grow beyond this.
@@ -38,7 +38,7 @@ pub fn mutate(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
             input.push(rng.next_u64() as u8);
         }
         match rng.below(3) {
-            0 => joint(rng, input, other),
+            0 => structure(rng, input, other),
             _ => bytes(rng, input, other),
         }
     }
@@ -71,7 +71,7 @@ fn bytes(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
 }
 
 /// Mutates what looks like a structural field.
-fn joint(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
+fn structure(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
     match rng.below(6) {
         // A request has its version at byte 2, and a message or record at byte 0.
         0 => {
@@ -80,7 +80,7 @@ fn joint(rng: &mut Rng, input: &mut Vec<u8>, other: &[u8]) {
         }
         1 | 2 => {
             if let Some((at, width, len)) = find_length(rng, input) {
-                damage_length(rng, input, at, width, len);
+                corrupt_length(rng, input, at, width, len);
             }
         }
         // A byte of zero at the end of a struct is often the count of its tagged fields.
@@ -127,7 +127,7 @@ fn find_length(rng: &mut Rng, input: &[u8]) -> Option<(usize, usize, usize)> {
 }
 
 /// Makes a length slightly or very wrong, or changes the contents and adjusts the length to match.
-fn damage_length(rng: &mut Rng, input: &mut Vec<u8>, at: usize, width: usize, len: usize) {
+fn corrupt_length(rng: &mut Rng, input: &mut Vec<u8>, at: usize, width: usize, len: usize) {
     let end = at + width + len;
     let left = input.len() - at - width;
     let wanted = match rng.below(8) {
@@ -163,8 +163,8 @@ fn damage_length(rng: &mut Rng, input: &mut Vec<u8>, at: usize, width: usize, le
 }
 
 fn overwrite(input: &mut [u8], at: usize, bytes: &[u8]) {
-    for (place, byte) in input[at..].iter_mut().zip(bytes) {
-        *place = *byte;
+    for (target, byte) in input[at..].iter_mut().zip(bytes) {
+        *target = *byte;
     }
 }
 
@@ -174,7 +174,7 @@ mod tests {
 
     /// Any mutation works on any input, however short, and respects the size limit.
     #[test]
-    fn damage_has_bounds() {
+    fn mutations_respect_the_size_limit() {
         let mut rng = Rng(1);
         let mut input = Vec::new();
         for step in 0..200_000 {
@@ -184,7 +184,7 @@ mod tests {
         }
     }
 
-    /// Lengths of every width are found, and made to fit contents that came twice.
+    /// Length fields of every width are found.
     #[test]
     fn lengths_are_found() {
         let mut rng = Rng(1);

@@ -38,7 +38,7 @@ pub fn large_produces() -> Vec<Vec<u8>> {
         let mut request = ProduceRequest { timeout_ms: 1000, ..requests::produce("orders", 5, &records) };
         request.topic_data[0].topic_id = Uuid([7; 16]);
         let mut writer = Writer::from_vec(header(0, version));
-        request.encode(&mut writer, version).expect("a request of ours can be encoded");
+        request.encode(&mut writer, version).expect("a valid request can be encoded");
         [&[0, 200][..], &writer.into_bytes().unwrap_or_default()].concat()
     };
     (3..=13).flat_map(|version| [0, 300].map(|bytes| request(version, bytes))).collect()
@@ -57,7 +57,7 @@ pub fn response_headers() -> Vec<Vec<u8>> {
 
 /// Two consecutive responses for the newest version of each API.
 #[must_use]
-pub fn answers() -> Vec<Vec<u8>> {
+pub fn responses() -> Vec<Vec<u8>> {
     let keys = protocol::VERSIONS.iter().filter_map(|row| Some((row.key, supported(row.key)?.max)));
     let stream = |(key, version): (ApiKey, i16)| {
         let frame = |seed: u8| {
@@ -81,7 +81,7 @@ pub fn control_records() -> Vec<Vec<u8>> {
 
 /// Text and zeros for each codec.
 #[must_use]
-pub fn plains() -> Vec<Vec<u8>> {
+pub fn uncompressed() -> Vec<Vec<u8>> {
     let plains = [vec![], text(1), text(300), vec![0; 5000], text(70_000)];
     (0..5).flat_map(|codec| plains.iter().map(move |plain| [&[codec, codec], &plain[..]].concat())).collect()
 }
@@ -95,9 +95,9 @@ pub fn streams_of_frames() -> Vec<Vec<u8>> {
     (0..16).flat_map(|piece| bytes.iter().map(move |bytes| [&[piece], &bytes[..]].concat())).collect()
 }
 
-/// A valid segment and other partition files, prefixed with the byte that selects the file and what is known of it.
+/// A valid segment and other partition files, prefixed with the byte that selects the file and the recovery hints.
 #[must_use]
-pub fn folders() -> Vec<Vec<u8>> {
+pub fn partition_dirs() -> Vec<Vec<u8>> {
     let segment = recovery::segment();
     let half = segment[..segment.len() / 2].to_vec();
     let padded = [&segment[..], &[0; 5000]].concat();

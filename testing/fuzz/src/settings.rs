@@ -34,7 +34,7 @@ fn escaped(text: &str) -> String {
 
 /// A whole configuration, unless loading it would need a DNS lookup.
 pub fn config(data: &[u8]) {
-    if !unmeasured(|| names_nobody(data)) {
+    if !unmeasured(|| needs_no_dns(data)) {
         return;
     }
     let args = StartArgs::default();
@@ -45,7 +45,7 @@ pub fn config(data: &[u8]) {
 }
 
 /// Whether every host that would be resolved is an IP address or unset.
-fn names_nobody(data: &[u8]) -> bool {
+fn needs_no_dns(data: &[u8]) -> bool {
     let Ok(entries) = properties::parse(data) else { return true };
     let looked_up = ["host.name", "max.connections.per.ip.overrides"];
     if entries.iter().any(|entry| looked_up.contains(&entry.key.as_str()) && entry.value.contains(char::is_alphabetic))
@@ -62,14 +62,14 @@ fn names_nobody(data: &[u8]) -> bool {
     })
 }
 
-static FOLDER: LazyLock<tempfile::TempDir> = LazyLock::new(crate::disk::memory_dir);
+static DIR: LazyLock<tempfile::TempDir> = LazyLock::new(crate::disk::memory_dir);
 
 /// `meta.properties`: either it yields the same identity each time, or it is rejected and nothing changes.
 pub fn meta(data: &[u8]) {
-    let dirs = [FOLDER.path().to_owned()];
+    let dirs = [DIR.path().to_owned()];
     let file = dirs[0].join("meta.properties");
     unmeasured(|| {
-        std::fs::write(&file, data).expect("memory takes any file");
+        std::fs::write(&file, data).expect("a write to the temporary directory succeeds");
         // The saved copy of the last accepted identity would cause any other file to be rejected.
         let _ = std::fs::remove_dir_all(dirs[0].join(".ringlog"));
     });

@@ -15,7 +15,7 @@ use std::io::ErrorKind;
 use crate::meter::unmeasured;
 use crate::{messages, requests};
 
-/// Plain bytes a decompressor may produce here.
+/// The limit on a decompressor's output.
 pub const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// Memory of a decompressor: its output twice while that grows, and an lz4 block of 4 MiB with its history, also twice.
@@ -36,7 +36,7 @@ pub fn request_header(data: &[u8]) {
         header.encode(&mut writer).expect("what was decoded can be encoded");
         let again = writer.into_bytes().expect("a header has its bytes");
         // Unknown tagged fields, and their lengths, are all that is not written again.
-        assert!(again.len() <= taken && again.len() >= 8, "{taken} bytes came back as {}", again.len());
+        assert!(again.len() <= taken && again.len() >= 8, "{taken} bytes were re-encoded as {}", again.len());
         assert_eq!(RequestHeader::decode(&mut Reader::new(&again)), Ok(header));
     });
 }
@@ -56,7 +56,7 @@ pub fn response_header(data: &[u8]) {
 
 /// A stream of responses. The input is the API key, the version, the chunk size, then the stream. The frames must not
 /// depend on the chunking, and each must decode or fail cleanly.
-pub fn answers(data: &[u8]) {
+pub fn responses(data: &[u8]) {
     let Some((&[key, version, pieces], stream)) = data.split_first_chunk() else { return };
     let (Ok(key), version) = (ApiKey::try_from(i16::from(key)), i16::from(version)) else { return };
     let (mut incoming, mut frames, mut failed) = (Incoming::new(FRAME_BYTES_MAX), Vec::new(), None);
@@ -70,7 +70,7 @@ pub fn answers(data: &[u8]) {
     }
     let response = format!("{}Response", key.name());
     for frame in &frames {
-        let correlation_id = i32::from_be_bytes(*frame.first_chunk().expect("an answer has its number"));
+        let correlation_id = i32::from_be_bytes(*frame.first_chunk().expect("a response has a correlation id"));
         if let Ok(body) = (InFlight { key, version, correlation_id }).body(frame) {
             let _ = messages::decoded(&response, version, body);
         }
@@ -78,9 +78,9 @@ pub fn answers(data: &[u8]) {
     unmeasured(|| {
         let (mut incoming, mut rest) = (Incoming::new(FRAME_BYTES_MAX), stream);
         for frame in &frames {
-            assert_eq!(incoming.read(&mut rest).expect("it was whole before"), *frame);
+            assert_eq!(incoming.read(&mut rest).expect("it was complete before"), *frame);
         }
-        let end = incoming.read(&mut rest).expect_err("no frame more").kind();
+        let end = incoming.read(&mut rest).expect_err("no further frame").kind();
         assert_eq!(end == ErrorKind::InvalidData, failed.is_some());
     });
 }
@@ -145,25 +145,25 @@ fn produce(data: &[u8]) {
     assert!(read_records(&validated.batch), "accepted, but cannot be read");
     unmeasured(|| {
         let shallow = ProduceRules { depth: Depth::Shallow, ..rules };
-        assert!(validate_produce(data, &shallow).is_ok(), "a deep look sees more than a shallow one");
-        placed(&validated.batch);
-        rebuilt(&validated.batch);
+        assert!(validate_produce(data, &shallow).is_ok(), "shallow validation accepts what deep validation does");
+        check_offset_assignment(&validated.batch);
+        check_rebuild(&validated.batch);
     });
 }
 
 /// Assigning the offset and the leader epoch must not change anything that the checksum covers.
-fn placed(batch: &BatchView<'_>) {
+fn check_offset_assignment(batch: &BatchView<'_>) {
     let mut bytes = batch.bytes().to_vec();
     let header = bytes.first_chunk().expect("a batch has a header");
     assert_eq!(BatchHeader::decode(header).encode(), *header);
     patch(&mut bytes, 1 << 40, 7);
-    let (view, rest) = BatchView::parse(&bytes).expect("a batch that was placed");
+    let (view, rest) = BatchView::parse(&bytes).expect("a batch with assigned offsets");
     assert_eq!((view.base_offset(), view.leader_epoch(), view.check_crc(), rest.len()), (1 << 40, 7, Ok(()), 0));
     assert_eq!(view.next_offset() - view.base_offset(), batch.next_offset() - batch.base_offset());
 }
 
 /// Rebuilds a batch from the same records.
-fn rebuilt(batch: &BatchView<'_>) {
+fn check_rebuild(batch: &BatchView<'_>) {
     let records = batch.records(&LIMITS).expect("read before");
     let mut builder = BatchBuilder::new();
     for record in records.iter() {

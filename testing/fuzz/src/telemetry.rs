@@ -1,5 +1,5 @@
-//! The OTLP metrics that a client pushes (KIP-714), up to the text that Prometheus scrapes. One malformed line or duplicate series
-//! would make Prometheus discard the broker's own metrics too.
+//! The OTLP metrics that a client pushes (KIP-714), up to the text that Prometheus scrapes. One malformed line or
+//! duplicate series would make Prometheus discard the broker's own metrics too.
 
 use std::collections::BTreeSet;
 

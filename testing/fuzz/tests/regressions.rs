@@ -1,5 +1,5 @@
-//! Inputs that once broke something, and every seed: all pass. Without this, a bug that was found could come back until a
-//! long run finds it again.
+//! Replays the regression inputs and the seeds. Without this, a fixed bug could return unnoticed until a long run finds
+//! it again.
 
 use fuzz::corpus::regressions;
 use fuzz::meter::{Meter, peak_bytes};
@@ -26,9 +26,9 @@ fn regressions_and_seeds_pass() {
         let step = seeds.len().div_ceil(40);
         seeds.iter().step_by(step).for_each(|input| check(target, input, "a seed"));
     }
-    // A folder that no target has would be replayed by nobody.
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions");
-    for entry in std::fs::read_dir(folder).expect("there are regressions").flatten() {
+    // A directory that matches no target would never be replayed.
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions");
+    for entry in std::fs::read_dir(dir).expect("there are regressions").flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         assert!(TARGETS.iter().any(|target| target.name == name), "no target {name}");
     }

@@ -13,7 +13,7 @@ use transport::{Admission, Event, Limits};
 use transport_quic::congestion::Congestion;
 use transport_quic::{QuicTransport, Server};
 
-/// Only a name: no socket is opened.
+/// The simulated server address. No socket is opened.
 pub(super) const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 9092);
 
 /// The frame is echoed, as is any frame with an unknown first byte.
@@ -22,8 +22,8 @@ pub(super) const ECHO: u8 = 0;
 pub(super) const LARGE: u8 = 1;
 /// There is no response.
 pub(super) const SILENT: u8 = 2;
-/// Ends its wire.
-pub(super) const REFUSE: u8 = 3;
+/// The server closes the stream.
+pub(super) const REJECT: u8 = 3;
 
 /// More than a client's window.
 const LARGE_BYTES: usize = 40 << 10;
@@ -36,10 +36,10 @@ const BUDGET_BYTES: usize = 512 << 10;
 
 const SHARDS: usize = 2;
 
-/// Turns at one moment before a transport counts as spinning.
+/// The number of loop iterations at one instant after which a transport counts as spinning.
 const TURNS_MAX: usize = 100_000;
 
-/// Time after a stop in which the last connection is forgotten, however long its round trip seemed.
+/// The time after a stop within which the last connection is dropped, whatever its estimated round-trip time.
 const DRAIN_MS: u64 = 86_400_000;
 
 type Sent = Vec<(SocketAddr, Vec<u8>)>;
@@ -53,9 +53,9 @@ pub(super) struct Host {
 struct Shard {
     transport: QuicTransport,
     receives: Vec<(Token, Op)>,
-    /// Open wires, with the number of their next frame.
-    wires: BTreeMap<u64, u64>,
-    large_answers: usize,
+    /// Open streams, with the number of their next frame.
+    streams: BTreeMap<u64, u64>,
+    large_responses: usize,
 }
 
 impl Host {
@@ -68,7 +68,7 @@ impl Host {
             let seed = Some([me as u8; 32]);
             let mut transport = QuicTransport::new(limits.clone(), Arc::clone(&admission), &server, me, seed);
             transport.listen(UdpId(0), ADDRESS);
-            Shard { transport, receives: Vec::new(), wires: BTreeMap::new(), large_answers: 0 }
+            Shard { transport, receives: Vec::new(), streams: BTreeMap::new(), large_responses: 0 }
         });
         Host { shards, admission, sent: Vec::new() }
     }
@@ -81,7 +81,7 @@ impl Host {
             shard.turn(now, &mut self.sent);
         }
         let Some((token, Op::UdpRecv { socket, mut buf, .. })) = shard.receives.pop() else {
-            panic!("a shard receives no more")
+            panic!("a shard has no receive pending")
         };
         buf.extend_from_slice(datagram);
         let datagrams = Datagrams { peer, local: Some(ADDRESS.ip()), ecn: Ecn::NotCapable, each: datagram.len() };
@@ -104,11 +104,15 @@ impl Host {
             shard.transport.stop();
             shard.transport.close_all();
             shard.turn(now, &mut self.sent);
-            assert_eq!((shard.wires.len(), shard.transport.connection_count()), (0, 0), "wires and places");
+            assert_eq!(
+                (shard.streams.len(), shard.transport.connection_count()),
+                (0, 0),
+                "streams and connection slots"
+            );
             shard.turn(now.plus_millis(DRAIN_MS), &mut self.sent);
             assert_eq!(shard.transport.used_bytes(), 0, "bytes are counted without a connection");
         }
-        assert_eq!(self.admission.open(), 0, "places are taken without a connection");
+        assert_eq!(self.admission.open(), 0, "slots are held without a connection");
     }
 }
 
@@ -132,20 +136,20 @@ impl Shard {
                 return;
             }
         }
-        panic!("a transport turns without end");
+        panic!("a transport spins");
     }
 
     fn take(&mut self, event: Event) {
         match event {
-            Event::Opened { conn, .. } => assert!(self.wires.insert(conn.0, 0).is_none(), "opened twice"),
-            Event::Closed { conn, .. } => assert!(self.wires.remove(&conn.0).is_some(), "closed twice"),
+            Event::Opened { conn, .. } => assert!(self.streams.insert(conn.0, 0).is_none(), "opened twice"),
+            Event::Closed { conn, .. } => assert!(self.streams.remove(&conn.0).is_some(), "closed twice"),
             Event::Frame { conn, seq, frame } => {
-                assert_eq!(self.wires.insert(conn.0, seq + 1), Some(seq), "frames come in order, on open wires");
+                assert_eq!(self.streams.insert(conn.0, seq + 1), Some(seq), "frames come in order, on open streams");
                 match frame[0] {
                     SILENT => self.transport.no_reply(conn, seq),
-                    REFUSE => self.transport.close(conn, seq, "refused".to_owned()),
-                    LARGE if self.large_answers < LARGE_MAX => {
-                        self.large_answers += 1;
+                    REJECT => self.transport.close(conn, seq, "refused".to_owned()),
+                    LARGE if self.large_responses < LARGE_MAX => {
+                        self.large_responses += 1;
                         self.transport.reply(conn, seq, vec![Slice::from(framed(&[0; LARGE_BYTES]))]);
                     }
                     _ => self.transport.reply(conn, seq, vec![Slice::from(framed(&frame))]),

@@ -1,7 +1,7 @@
-//! Produce with the `MirrorAt` field, whose batches enter the log with their own offsets, producer ids and markers. Whatever the
-//! node acknowledges must survive a power cut, and must not keep it from serving or stopping.
+//! Produce with the `MirrorAt` field, whose batches enter the log with their own offsets, producer ids and markers.
+//! Whatever the node acknowledges must survive a power cut, and must not keep it from serving or stopping.
 
-use super::honest::Honest;
+use super::well_behaved::WellBehavedClient;
 use crate::targets::resealed;
 use protocol::batch::{BatchBuilder, BatchView, HEADER_LEN};
 use protocol::compress::Codec;
@@ -10,18 +10,18 @@ use sim::host::{Ending, Host};
 
 const TOPIC: &str = "copy";
 const BATCHES_MAX: usize = 8;
-/// The timestamps with which ListOffsets asks for the end, and for the record with the highest timestamp.
+/// The ListOffsets sentinels for the log end, and for the record with the highest timestamp.
 const LATEST: i64 = -1;
 const MAX_TIMESTAMP: i64 = -3;
 
 /// Batches, each after a byte that is added to the right `MirrorAt` and a byte for its length. Checksums are corrected.
 pub fn appends(mut data: &[u8]) {
     let host = &mut super::boot();
-    let client = &mut Honest::arrive(host);
+    let client = &mut WellBehavedClient::connect(host);
     let request = requests::create_topic(TOPIC, 1, 1, &[("mirror.source", "other"), ("retention.ms", "-1")]);
-    assert_eq!(client.ask(host, 5, &request).read().topics[0].error_code, 0);
+    assert_eq!(client.call(host, 5, &request).read().topics[0].error_code, 0);
 
-    // One sound batch shows that the topic accepts mirrored appends.
+    // One valid batch shows that the topic accepts mirrored appends.
     let mut acknowledged = vec![batch(BatchBuilder::new(), 0)];
     assert!(append(client, host, 0, &acknowledged[0]));
     let mut end = 1;
@@ -40,7 +40,7 @@ pub fn appends(mut data: &[u8]) {
         host.run_for(1_000);
         host.end(ending);
         host.start();
-        client.come_back(host);
+        client.reconnect(host);
         let [latest, ..] = [LATEST, MAX_TIMESTAMP, 1].map(|timestamp| list_offset(client, host, timestamp));
         assert!(latest >= end, "the log ends at {latest}, not {end}");
         for bytes in &acknowledged {
@@ -72,19 +72,19 @@ fn batch(builder: BatchBuilder, offset: i64) -> Vec<u8> {
     builder.build()
 }
 
-fn append(client: &mut Honest, host: &mut Host, mirror_at: i64, records: &[u8]) -> bool {
+fn append(client: &mut WellBehavedClient, host: &mut Host, mirror_at: i64, records: &[u8]) -> bool {
     let mut request = requests::produce(TOPIC, 0, records);
     request.topic_data[0].partition_data[0].mirror_at = mirror_at;
-    client.ask(host, 9, &request).read().responses[0].partition_responses[0].error_code == 0
+    client.call(host, 9, &request).read().responses[0].partition_responses[0].error_code == 0
 }
 
-fn list_offset(client: &mut Honest, host: &mut Host, timestamp: i64) -> i64 {
+fn list_offset(client: &mut WellBehavedClient, host: &mut Host, timestamp: i64) -> i64 {
     let request = requests::list_offsets(TOPIC, 0, timestamp);
-    client.ask(host, 7, &request).read().topics[0].partitions[0].offset
+    client.call(host, 7, &request).read().topics[0].partitions[0].offset
 }
 
-fn fetch(client: &mut Honest, host: &mut Host, fetch_offset: i64, isolation_level: i8) -> Vec<u8> {
+fn fetch(client: &mut WellBehavedClient, host: &mut Host, fetch_offset: i64, isolation_level: i8) -> Vec<u8> {
     let request =
         FetchRequest { isolation_level, min_bytes: 1, max_wait_ms: 100, ..requests::fetch(TOPIC, 0, fetch_offset) };
-    client.ask(host, 11, &request).read().responses[0].partitions[0].records.bytes().unwrap_or_default().to_vec()
+    client.call(host, 11, &request).read().responses[0].partitions[0].records.bytes().unwrap_or_default().to_vec()
 }

@@ -5,7 +5,7 @@ use protocol::compress::Codec;
 use protocol::messages::*;
 use protocol::{ApiKey, EncodeError, Str, Writer, supported};
 
-use super::rogue::{Learned, frame};
+use super::misbehaving::{Learned, frame};
 use crate::messages::sample;
 use crate::requests::KEYS;
 
@@ -50,7 +50,7 @@ impl Variant<'_> {
 }
 
 /// A request of kind `kind`, in a version and a variant that the bytes choose. The correlation id is made of them too.
-pub(super) fn sensible(kind: u8, version: u8, variant: u8, learned: &Learned) -> Vec<u8> {
+pub(super) fn plausible(kind: u8, version: u8, variant: u8, learned: &Learned) -> Vec<u8> {
     let (key, encode) = KIND_TABLE[usize::from(kind % KINDS)];
     let Some(range) = supported(key) else { return any(kind, version, variant) };
     let version = range.max - i16::from(255 - version) % (range.max - range.min + 1);

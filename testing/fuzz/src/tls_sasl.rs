@@ -1,7 +1,8 @@
 //! Targets for what a peer sends before authentication, and for key stores, trust stores and security settings.
 //!
-//! The files of `stores/` protect nothing. `keytool -genkeypair -keyalg EC` and `openssl pkcs12 -export -iter 1`, also with `-legacy`, made them.
-//! The others hold the key of `legacy.p12`: `PBE-SHA1-RC2-128`, `PBE-SHA1-3DES`, and Java's `KeyStore.setKeyEntry` with the password `other`.
+//! The files of `stores/` protect nothing. They were generated with `keytool -genkeypair -keyalg EC` and
+//! `openssl pkcs12 -export -iter 1`, also with `-legacy`. The others hold the key of `legacy.p12`: `PBE-SHA1-RC2-128`,
+//! `PBE-SHA1-3DES`, and Java's `KeyStore.setKeyEntry` with the password `other`.
 
 use crate::meter::unmeasured;
 use broker::testing::values;
@@ -15,7 +16,7 @@ use security::tls::{self, Identity, MappingRules, Stores, Trusted};
 use security::{Keys, ListenerSecurity, Protocol};
 use std::sync::LazyLock;
 
-/// Memory of a handshake, a store or a login.
+/// The memory limit of a TLS handshake, a key store or a SASL exchange.
 pub const MEMORY_BYTES_MAX: usize = 4 << 20;
 /// The memory limit for principal mapping rules, which only the operator writes. A pattern may compile to megabytes.
 pub const RULES_BYTES_MAX: usize = 256 << 20;
@@ -29,7 +30,7 @@ const STORES: [&[u8]; 5] = [
     include_bytes!("../stores/3des.pem"),
 ];
 
-/// JKS, PKCS12 or PEM, as keys and as authorities.
+/// JKS, PKCS12 or PEM, as a key store and as a trust store.
 pub fn store(data: &[u8]) {
     if let Ok(own) = Identity::from_store(data, PASSWORD, None) {
         let _ = (own.subject(), own.hosts(), own.untimely());
@@ -50,11 +51,11 @@ pub fn subject(data: &[u8]) {
     let _ = tls::subject(&data.into());
 }
 
-/// Those of the stores.
+/// The certificates in the key stores.
 #[must_use]
 pub fn certificates() -> Vec<Vec<u8>> {
     STORES
-        .map(|store| Identity::from_store(store, PASSWORD, None).expect("a sound store").certificate().to_vec())
+        .map(|store| Identity::from_store(store, PASSWORD, None).expect("a valid store").certificate().to_vec())
         .into()
 }
 
@@ -76,7 +77,7 @@ pub fn mappings() -> Vec<Vec<u8>> {
 }
 
 /// A JAAS line, and a JAAS file.
-pub fn jaas_words(data: &[u8]) {
+pub fn jaas_config(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let _ = (jaas::line(&text), jaas::sections(&text));
 }
@@ -100,7 +101,7 @@ static OFFERS: LazyLock<Vec<Offer>> = LazyLock::new(|| {
     ]);
     let listener =
         ListenerSecurity::read(Keys::of_listener(&values, "A"), Protocol::SaslPlaintext, false, None, &mut Vec::new());
-    let offers = listener.expect("sound settings").offers;
+    let offers = listener.expect("valid settings").offers;
     for offer in &offers {
         if let Check::Bearer(validator) = &offer.check {
             let keys = br#"{"keys":[{"kty":"OKP","kid":"one","x":"u0Zc3Yq1m8Qe7VxT2LkNf5RjHb9Wd4GsAp6CyEoIiUA"}]}"#;
@@ -125,23 +126,23 @@ impl Users for Alice {
     }
 }
 
-/// A client's SASL messages, one per line, sent to every mechanism. No login may succeed without the secret.
-pub fn login(data: &[u8]) {
+/// A client's SASL messages, one per line, sent to every mechanism. Authentication must fail without the secret.
+pub fn sasl(data: &[u8]) {
     for offer in unmeasured(|| &*OFFERS) {
         let mut exchange = Exchange::default();
         for message in data.split(|byte| *byte == b'\n') {
             match exchange.step(offer, message, 1_000, &mut Alice) {
                 Step::Challenge(_, next) => exchange = next,
-                Step::Proven(_, who) => panic!("{who:?} has come in"),
+                Step::Proven(_, who) => panic!("{who:?} was authenticated"),
                 Step::Refused(_) | Step::Unready => break,
             }
         }
     }
 }
 
-/// Logins that are valid except for the secret.
+/// SASL exchanges that are valid except for the secret.
 #[must_use]
-pub fn logins() -> Vec<Vec<u8>> {
+pub fn sasl_exchanges() -> Vec<Vec<u8>> {
     LazyLock::force(&ALICE);
     let token = format!("eyJhbGciOiJFZERTQSIsImtpZCI6Im9uZSJ9.eyJzdWIiOiJhbGljZSIsImV4cCI6OTl9.{}", "A".repeat(86));
     vec![
@@ -152,9 +153,9 @@ pub fn logins() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A listener that asks for certificates, and a client of each version.
+/// A listener that requires client certificates, and a client for each TLS version.
 static SIDES: LazyLock<(Acceptor, [Connector; 2])> = LazyLock::new(|| {
-    let authority = Authority::new("all").expect("an authority");
+    let authority = Authority::new("all").expect("a CA");
     let own = authority.issue("node", &["node".to_owned()]).expect("a certificate");
     let stores = [
         ("ssl.keystore.key", &*own),
@@ -168,7 +169,7 @@ static SIDES: LazyLock<(Acceptor, [Connector; 2])> = LazyLock::new(|| {
     let values = values(&stores);
     let keys = Keys::new(&values);
     let acceptor =
-        Acceptor::read(keys, &Stores::of(keys).expect("sound stores"), Certificates::Required, &mut Vec::new());
+        Acceptor::read(keys, &Stores::of(keys).expect("valid stores"), Certificates::Required, &mut Vec::new());
     (acceptor.expect("a listener"), ["TLSv1.2", "TLSv1.3"].map(client))
 });
 
@@ -189,16 +190,18 @@ pub fn records(data: &[u8]) {
 /// Each client's handshake messages, recorded in a different session from the one that receives them.
 #[must_use]
 pub fn handshakes() -> Vec<Vec<u8>> {
-    let said = |(connector, piece): (&Connector, u8)| {
+    let transcript = |(connector, piece): (&Connector, u8)| {
         let (mut client, mut server, mut all) =
             (connector.begin("node").expect("a name"), SIDES.0.begin(), vec![piece]);
         while server.is_handshaking() {
             let mut flight = client.seal(&[b""]).expect("a flight");
             all.extend_from_slice(&flight);
-            server.receive(&mut flight, |_| {}).expect("it is heard");
-            client.receive(&mut server.seal(&[b""]).expect("an answer"), |_| {}).expect("it is heard");
+            server.receive(&mut flight, |_| {}).expect("the flight is accepted");
+            client
+                .receive(&mut server.seal(&[b""]).expect("the server's flight"), |_| {})
+                .expect("the flight is accepted");
         }
         all
     };
-    SIDES.1.iter().flat_map(|connector| [(connector, 1), (connector, 255)]).map(said).collect()
+    SIDES.1.iter().flat_map(|connector| [(connector, 1), (connector, 255)]).map(transcript).collect()
 }

@@ -11,35 +11,35 @@ use transport_quic::congestion::Congestion;
 
 const TUNING: Tuning = Tuning { congestion: Congestion::Cubic, window_bytes: 32 << 10, silence_ms: 30_000 };
 
-/// Datagrams that can be repeated.
+/// The number of sent datagrams that are kept for replay.
 const KEPT_MAX: usize = 32;
 
 /// How one datagram is corrupted. Except after truncation, its last packet keeps a valid authentication tag.
-pub(super) enum Damage {
+pub(super) enum Corruption {
     Inject(Vec<u8>),
     Payload(usize, Vec<u8>),
     Header(usize, Vec<u8>),
-    Cut(usize),
+    Truncate(usize),
 }
 
-pub(super) struct Caller {
+pub(super) struct Peer {
     pub(super) client: Client,
     pub(super) address: SocketAddr,
-    pub(super) is_deaf: bool,
+    pub(super) drops_incoming: bool,
     /// Pending corruptions in order, each with the number of datagrams to let through first.
-    pub(super) damage: VecDeque<(u8, Damage)>,
+    pub(super) corruptions: VecDeque<(u8, Corruption)>,
     /// The datagrams sent, newest first and uncorrupted.
     sent: VecDeque<Vec<u8>>,
-    /// Of its present connection; no other has it, or its ids.
+    /// The seed of the current connection. It is unique, and so are the connection ids derived from it.
     seed: u64,
 }
 
-impl Caller {
-    /// No two begin at the same port.
-    pub(super) fn new(address: SocketAddr, now: Mono) -> Caller {
+impl Peer {
+    /// Each peer must start at a different port, from which its seed is derived.
+    pub(super) fn new(address: SocketAddr, now: Mono) -> Peer {
         let seed = u64::from(address.port()) << 32;
         let client = Client::connect(ADDRESS, TUNING, seed, now);
-        Caller { client, address, is_deaf: false, damage: VecDeque::new(), sent: VecDeque::new(), seed }
+        Peer { client, address, drops_incoming: false, corruptions: VecDeque::new(), sent: VecDeque::new(), seed }
     }
 
     pub(super) fn connect(&mut self, now: Mono) {
@@ -47,9 +47,9 @@ impl Caller {
         self.client = Client::connect(ADDRESS, TUNING, self.seed, now);
     }
 
-    pub(super) fn write(&mut self, wire: u32, bytes: &[u8]) {
-        if self.client.open(wire) {
-            self.client.write(wire, bytes);
+    pub(super) fn write(&mut self, stream: u32, bytes: &[u8]) {
+        if self.client.open(stream) {
+            self.client.write(stream, bytes);
         }
     }
 
@@ -57,8 +57,8 @@ impl Caller {
         &self.sent[back % self.sent.len()]
     }
 
-    pub(super) fn hear(&mut self, to: SocketAddr, datagram: &[u8], now: Mono) {
-        if to == self.address && !self.is_deaf {
+    pub(super) fn receive(&mut self, to: SocketAddr, datagram: &[u8], now: Mono) {
+        if to == self.address && !self.drops_incoming {
             self.client.receive(datagram, now);
         }
     }
@@ -68,32 +68,32 @@ impl Caller {
             return;
         }
         for datagram in self.client.turn(now) {
-            let damaged = match self.damage.front_mut() {
-                Some((spared @ 1.., _)) => {
-                    *spared -= 1;
+            let corrupted = match self.corruptions.front_mut() {
+                Some((to_skip @ 1.., _)) => {
+                    *to_skip -= 1;
                     None
                 }
-                _ => self.damage.pop_front().map(|(_, damage)| damage.done_to(&datagram)),
+                _ => self.corruptions.pop_front().map(|(_, corruption)| corruption.apply(&datagram)),
             };
-            host.receive(self.address, damaged.as_ref().unwrap_or(&datagram), now);
+            host.receive(self.address, corrupted.as_ref().unwrap_or(&datagram), now);
             self.sent.push_front(datagram);
             self.sent.truncate(KEPT_MAX);
         }
     }
 }
 
-impl Damage {
-    fn done_to(self, datagram: &[u8]) -> Vec<u8> {
+impl Corruption {
+    fn apply(self, datagram: &[u8]) -> Vec<u8> {
         let mut packets = Packet::all_of(datagram).expect("the client has sealed them");
         let last = packets.last_mut().expect("a datagram has a packet");
         let is_long = last.header[0] & STEERING_BYTE.flag != 0;
         match self {
             // A long header states the length, which must stay.
-            Damage::Inject(frames) if is_long => overwrite(&mut last.payload, 0, &frames),
-            Damage::Inject(frames) => last.payload = [&frames[..], &last.payload].concat(),
-            Damage::Payload(at, bytes) => overwrite(&mut last.payload, at, &bytes),
-            Damage::Header(at, bytes) => overwrite(&mut last.header, at, &bytes),
-            Damage::Cut(len) => return datagram[..len.min(datagram.len())].to_vec(),
+            Corruption::Inject(frames) if is_long => overwrite(&mut last.payload, 0, &frames),
+            Corruption::Inject(frames) => last.payload = [&frames[..], &last.payload].concat(),
+            Corruption::Payload(at, bytes) => overwrite(&mut last.payload, at, &bytes),
+            Corruption::Header(at, bytes) => overwrite(&mut last.header, at, &bytes),
+            Corruption::Truncate(len) => return datagram[..len.min(datagram.len())].to_vec(),
         }
         packets.iter().flat_map(Packet::sealed).collect()
     }

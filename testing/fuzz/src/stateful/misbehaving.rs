@@ -23,7 +23,7 @@ pub(super) struct Learned {
     pub(super) topic_id: Uuid,
 }
 
-/// A request that was sent whole.
+/// A request that was sent completely.
 struct PendingRequest {
     correlation: i32,
     key: i16,
@@ -31,19 +31,25 @@ struct PendingRequest {
 }
 
 /// The connection.
-pub(super) struct Rogue {
+pub(super) struct MisbehavingClient {
     pub(super) peer: SimPeer,
     /// Sent bytes that do not yet form a complete frame.
     unfinished: Vec<u8>,
     /// Whether an invalid frame was sent, after which nothing counts as a request.
     broken: bool,
-    asked: VecDeque<PendingRequest>,
+    pending: VecDeque<PendingRequest>,
     incoming: Incoming,
 }
 
-impl Rogue {
-    pub(super) fn new(peer: SimPeer) -> Rogue {
-        Rogue { peer, unfinished: Vec::new(), broken: false, asked: VecDeque::new(), incoming: Incoming::default() }
+impl MisbehavingClient {
+    pub(super) fn new(peer: SimPeer) -> MisbehavingClient {
+        MisbehavingClient {
+            peer,
+            unfinished: Vec::new(),
+            broken: false,
+            pending: VecDeque::new(),
+            incoming: Incoming::default(),
+        }
     }
 
     /// Sends a frame with its length prefix.
@@ -66,7 +72,7 @@ impl Rogue {
                 let frame: Vec<u8> = self.unfinished.drain(..4 + len as usize).skip(4).collect();
                 match frame.first_chunk::<8>() {
                     Some(_) if is_silent(&frame) => {}
-                    Some(&[k, key, v, version, a, b, c, d]) => self.asked.push_back(PendingRequest {
+                    Some(&[k, key, v, version, a, b, c, d]) => self.pending.push_back(PendingRequest {
                         key: i16::from_be_bytes([k, key]),
                         version: i16::from_be_bytes([v, version]),
                         correlation: i32::from_be_bytes([a, b, c, d]),
@@ -79,11 +85,11 @@ impl Rogue {
 
     /// Reads the responses. Each must match a request, in request order.
     pub(super) fn read(&mut self, learned: &mut Learned) {
-        let came = self.peer.read(usize::MAX);
-        let mut rest = &came[..];
-        while let Some(frame) = self.incoming.take(&mut rest).expect("a length that an answer can have") {
-            let asked = self.asked.pop_front().unwrap_or_else(|| panic!("nobody asked for {frame:02x?}"));
-            check_answer(&asked, &frame, learned);
+        let received = self.peer.read(usize::MAX);
+        let mut rest = &received[..];
+        while let Some(frame) = self.incoming.take(&mut rest).expect("a valid response length") {
+            let request = self.pending.pop_front().unwrap_or_else(|| panic!("unsolicited response {frame:02x?}"));
+            check_response(&request, &frame, learned);
         }
     }
 }
@@ -97,15 +103,15 @@ fn is_silent(frame: &[u8]) -> bool {
 }
 
 /// The whole response must decode as its API and version.
-fn check_answer(asked: &PendingRequest, frame: &[u8], learned: &mut Learned) {
-    let key = ApiKey::try_from(asked.key).expect("what is answered is known");
-    let served = supported(key).expect("what is answered is served");
-    let is_old = legacy(key).is_some_and(|old| old.contains(asked.version));
+fn check_response(request: &PendingRequest, frame: &[u8], learned: &mut Learned) {
+    let key = ApiKey::try_from(request.key).expect("only known APIs get a response");
+    let served = supported(key).expect("only supported APIs get a response");
+    let is_old = legacy(key).is_some_and(|old| old.contains(request.version));
     // An ApiVersions request with an unsupported version gets a version 0 response.
-    let version = if served.contains(asked.version) || is_old { asked.version } else { 0 };
-    assert!(version == asked.version || key == ApiKey::ApiVersions, "{key:?} v{} was answered", asked.version);
-    let asked = InFlight { key, version, correlation_id: asked.correlation };
-    let body = asked.body(frame).expect("answers are in the order of the requests");
+    let version = if served.contains(request.version) || is_old { request.version } else { 0 };
+    assert!(version == request.version || key == ApiKey::ApiVersions, "{key:?} v{} got a response", request.version);
+    let request = InFlight { key, version, correlation_id: request.correlation };
+    let body = request.body(frame).expect("responses are in request order");
     let taken = messages::decoded(&format!("{}Response", key.name()), version, body);
     assert_eq!(taken, Some(body.len()), "{key:?} v{version}: {body:02x?}");
     learned.note(key, version, body);
@@ -116,32 +122,32 @@ impl Learned {
         let mut reader = Reader::new(body);
         match key {
             ApiKey::JoinGroup => {
-                if let Ok(answer) = JoinGroupResponse::decode(&mut reader, version)
-                    && !answer.member_id.is_empty()
+                if let Ok(response) = JoinGroupResponse::decode(&mut reader, version)
+                    && !response.member_id.is_empty()
                 {
-                    self.member = answer.member_id.into_owned();
-                    self.generation = answer.generation_id;
+                    self.member = response.member_id.into_owned();
+                    self.generation = response.generation_id;
                 }
             }
             ApiKey::InitProducerId => {
-                if let Ok(answer) = InitProducerIdResponse::decode(&mut reader, version) {
-                    self.producer = (answer.producer_id, answer.producer_epoch);
+                if let Ok(response) = InitProducerIdResponse::decode(&mut reader, version) {
+                    self.producer = (response.producer_id, response.producer_epoch);
                 }
             }
             ApiKey::Fetch => {
-                if let Ok(answer) = FetchResponse::decode(&mut reader, version)
-                    && answer.session_id != 0
+                if let Ok(response) = FetchResponse::decode(&mut reader, version)
+                    && response.session_id != 0
                 {
-                    self.session = (answer.session_id, self.session.1 + 1);
+                    self.session = (response.session_id, self.session.1 + 1);
                 }
             }
             ApiKey::Metadata => {
-                // The honest client's topic is out of bounds: by its id it could be written to, or deleted.
+                // The well-behaved client's topic is out of bounds: by its id it could be written to, or deleted.
                 let usable = |topic: &&MetadataResponseTopic<'_>| {
-                    topic.error_code == 0 && topic.name.as_deref() != Some(super::honest::TOPIC)
+                    topic.error_code == 0 && topic.name.as_deref() != Some(super::well_behaved::TOPIC)
                 };
-                if let Ok(answer) = MetadataResponse::decode(&mut reader, version)
-                    && let Some(topic) = answer.topics.iter().find(usable)
+                if let Ok(response) = MetadataResponse::decode(&mut reader, version)
+                    && let Some(topic) = response.topics.iter().find(usable)
                 {
                     self.topic_id = topic.topic_id;
                 }

@@ -7,20 +7,20 @@ use crate::codegen_model::{Api, Field, File, KeyRow, Kind, Message, Range, Struc
 const ANY_VERSION: Range = Range { min: 0, max: i16::MAX };
 
 /// All schema files, in order of their names, and the table of keys.
-pub(crate) fn read_all(folder: &Path) -> Result<(Vec<File>, Vec<KeyRow>), String> {
-    Ok((read_files(folder)?, keys(&read(folder, "api_keys.table")?)?))
+pub(crate) fn read_all(dir: &Path) -> Result<(Vec<File>, Vec<KeyRow>), String> {
+    Ok((read_files(dir)?, keys(&read(dir, "api_keys.table")?)?))
 }
 
-fn read_files(folder: &Path) -> Result<Vec<File>, String> {
-    let entries = std::fs::read_dir(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+fn read_files(dir: &Path) -> Result<Vec<File>, String> {
+    let entries = std::fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let mut names: Vec<String> = entries.flatten().map(|e| e.file_name().to_string_lossy().into_owned()).collect();
     names.retain(|n| n.ends_with(".api"));
     names.sort();
-    names.iter().map(|name| file(name, &read(folder, name)?)).collect()
+    names.iter().map(|name| file(name, &read(dir, name)?)).collect()
 }
 
-fn read(folder: &Path, name: &str) -> Result<String, String> {
-    std::fs::read_to_string(folder.join(name)).map_err(|e| format!("{name}: {e}"))
+fn read(dir: &Path, name: &str) -> Result<String, String> {
+    std::fs::read_to_string(dir.join(name)).map_err(|e| format!("{name}: {e}"))
 }
 
 /// One line without its comment: its depth in two-space indents, and its words.
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_struct_may_stand_apart_and_be_called_otherwise() {
+    fn a_struct_may_be_defined_separately_and_renamed() {
         let text = "api 7 Thing  versions 0-4  flexible none\n\nstruct Name  versions 0-4\n  Text  string\n\nrequest\n  \
                     New  [Name]  3+\n  Old  [Name]  0-2  called OldName\n\nresponse\n";
         let file = file("k07_thing.api", text).unwrap();
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_say_where() {
+    fn errors_give_their_location() {
         let check = |body: &str, expect: &str| {
             let text = format!("api 7 Thing  versions 1-4  flexible none\nrequest\n{body}\n");
             let error = file("k07_thing.api", &text).unwrap_err();

@@ -1,7 +1,7 @@
-//! A schema file to a Rust module: structs, defaults, decoding, encoding.
+//! Turns a schema file into a Rust module: structs, defaults, decoding, encoding.
 //!
-//! The code is plain and repetitive on purpose: whoever debugs a message reads what happens in which version, top to
-//! bottom. Layout is left to rustfmt.
+//! The code is plain and repetitive on purpose: a developer who debugs a message can read each version's fields from
+//! top to bottom. Layout is left to rustfmt.
 
 use std::fmt::Write as _;
 
@@ -145,8 +145,8 @@ fn check_field(scope: Scope<'_>, f: &Field) -> Result<(), String> {
 
 fn declaration(out: &mut String, scope: Scope<'_>, s: &Struct, message: Option<&Message>) {
     let doc = match (message.map(|m| &m.kind), &scope.file.api) {
-        (Some(Kind::Request), Some(api)) => format!("What a client asks by {} (key {}).", api.name, api.key),
-        (Some(Kind::Response), Some(api)) => format!("The answer to {} (key {}).", api.name, api.key),
+        (Some(Kind::Request), Some(api)) => format!("The {} request (key {}).", api.name, api.key),
+        (Some(Kind::Response), Some(api)) => format!("The {} response (key {}).", api.name, api.key),
         (Some(_), _) => format!("`{}`, versions {}.", s.name, s.versions),
         (None, _) => format!("Nested; versions {}.", s.versions),
     };
@@ -268,10 +268,7 @@ fn public_face(out: &mut String, scope: Scope<'_>, m: &Message, reader: &str) {
         let _ = writeln!(out, "/// The API.\npub const KEY: ApiKey = ApiKey::{};", api.name);
     }
     if let Kind::Data(Some(record)) = m.kind {
-        let _ = writeln!(
-            out,
-            "/// The number that tells records of this kind from others.\npub const RECORD_TYPE: i16 = {record};"
-        );
+        let _ = writeln!(out, "/// The type id of this record.\npub const RECORD_TYPE: i16 = {record};");
     }
     let Range { min, max } = m.body.versions;
     let (encoder, read) = match scope.is_hot() {
@@ -283,7 +280,7 @@ fn public_face(out: &mut String, scope: Scope<'_>, m: &Message, reader: &str) {
         "/// Versions that can be decoded and encoded.
         pub const VERSIONS: VersionRange = VersionRange::new({min}, {max});
 
-        /// Reads a message of `version`; bytes behind it are left in `r`.
+        /// Reads a message of `version`; trailing bytes are left in `r`.
         pub fn decode(r: &mut Reader<{reader}>, version: i16) -> Result<Self, DecodeError> {{
             if !Self::VERSIONS.contains(version) {{
                 return Err(DecodeError::Version {{ got: version, known: Self::VERSIONS }});
@@ -291,7 +288,7 @@ fn public_face(out: &mut String, scope: Scope<'_>, m: &Message, reader: &str) {
             {read}
         }}
 
-        /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+        /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
         pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {{
             if !Self::VERSIONS.contains(version) {{
                 return Err(EncodeError::Version {{ got: version, known: Self::VERSIONS }});

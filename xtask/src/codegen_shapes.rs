@@ -16,7 +16,7 @@ pub(crate) fn source(files: &[&File]) -> String {
             let _ = writeln!(out, "const {}: &[Field] = {};\n", constant(file, &nested.name), fields(file, nested));
         }
         let table = file.module.to_ascii_uppercase();
-        let _ = writeln!(out, "/// Those of `{}`.\npub const {table}: &[Shape] = &[", file.source);
+        let _ = writeln!(out, "/// The messages of `{}`.\npub const {table}: &[Shape] = &[", file.source);
         for message in &file.messages {
             let record = match message.kind {
                 Kind::Data(record) => record,

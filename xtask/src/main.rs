@@ -11,11 +11,11 @@ mod cargo;
 mod check;
 mod clients;
 mod codegen;
-mod codegen_answers;
 mod codegen_frozen;
 mod codegen_keys;
 mod codegen_model;
 mod codegen_parse;
+mod codegen_responses;
 mod codegen_rust;
 mod codegen_samples;
 mod codegen_shapes;
@@ -55,18 +55,18 @@ const USAGE: &str = "usage: cargo xtask <command>
   release [OPTIONS]             build the tarball, Debian package, image and chart into target/release-artifacts; --help lists the options
   install                       install the clients and Kafka into .cache/
   install-peers                 build NATS JetStream's server into .cache/bin, for the comparison; needs Go
-  bench-regress [--save] [PERCENT]  criterion's benches of the hot path: keep them as baseline, or fail when one is slower by more than so much (15)
+  bench-regress [--save] [PERCENT]  criterion's benches of the hot path: save them as the baseline, or fail if one is more than PERCENT slower (15)
   loom                          only the models of the lock-free parts
-  shuttle [RUNS]                whole shards under random schedules, so many for each test
+  shuttle [RUNS]                whole shards under random schedules, RUNS per test
   sanitize [address|thread]     buffers, mailboxes and drivers under the address and the thread sanitizer
   miri                          buffers and mailboxes under miri; needs a nightly toolchain with it
   fuzz SECONDS                  every fuzz target for that long
   agreement SEEDS [FIRST]       power cuts after every operation on the simulated disk and on real ones; needs root
-  sim MINUTES                   simulated clusters on all cores for so long
+  sim MINUTES                   simulated clusters on all cores for MINUTES
   planted [NAME] [ARGS]         plants each known bug in turn and shows that the simulator catches it
   rigs short|long               kill -9 and power cuts on real file systems, negative controls included; cuts need root
   hostile                       10,000 hostile connections, floods, bombs, readers that read nothing: the long tests and their figures
-  fuzz-long INPUTS [--seed N]   all of them in turns of equal time, until so many inputs were run in all
+  fuzz-long INPUTS [--seed N]   every fuzz target in equal time slices, for INPUTS inputs in total
   codegen [--check]             write kafka/protocol/src/messages from kafka/protocol/schema; --check: only say whether it is stale
   validate-schema [--jar PATH]  compare kafka/protocol/schema with the definitions inside Kafka's own jars";
 

@@ -12,7 +12,7 @@ use crate::types::{Bytes, Str};
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by AlterUserScramCredentials (key 51).
+/// The AlterUserScramCredentials request (key 51).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlterUserScramCredentialsRequest<'a> {
     /// `Deletions`.
@@ -27,7 +27,7 @@ impl<'a> AlterUserScramCredentialsRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -35,7 +35,7 @@ impl<'a> AlterUserScramCredentialsRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -68,7 +68,7 @@ impl Wire for AlterUserScramCredentialsRequest<'_> {
     }
 }
 
-/// The answer to AlterUserScramCredentials (key 51).
+/// The AlterUserScramCredentials response (key 51).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlterUserScramCredentialsResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -83,7 +83,7 @@ impl<'a> AlterUserScramCredentialsResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -91,7 +91,7 @@ impl<'a> AlterUserScramCredentialsResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

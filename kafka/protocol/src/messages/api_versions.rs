@@ -1,10 +1,10 @@
 //! ApiVersions, key 18, versions 0-4.
 //!
-//! Which APIs and versions a broker serves; the first request of every connection. v3 is flexible, names the client's
-//! software and answers features (KIP-511, KIP-584); v4 may answer features whose minimum is 0, which v3 must hide
-//! (KIP-1022). The response header is v0 in every version. A version that the broker does not know is answered with a
-//! v0 body, UNSUPPORTED_VERSION and the list.
-//! v5 names the cluster and node that the client expects; another node returns REBOOTSTRAP_REQUIRED (KIP-1242).
+//! Lists the APIs and versions that a broker supports; the first request of every connection. v3 is flexible,
+//! identifies the client's software and returns features (KIP-511, KIP-584); v4 may return features whose minimum is 0,
+//! which v3 must omit (KIP-1022). The response header is v0 in every version. A request of an unknown version gets a v0
+//! body with UNSUPPORTED_VERSION and the list. v5 names the cluster and node that the client expects; another node
+//! returns REBOOTSTRAP_REQUIRED (KIP-1242).
 //!
 //! These structs keep their released fields. [`api_versions_v5`](super::api_versions_v5) has every version.
 //!
@@ -18,7 +18,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by ApiVersions (key 18).
+/// The ApiVersions request (key 18).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ApiVersionsRequest<'a> {
     /// `ClientSoftwareName`; versions 3-4.
@@ -33,7 +33,7 @@ impl<'a> ApiVersionsRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 4);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -41,7 +41,7 @@ impl<'a> ApiVersionsRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -76,7 +76,7 @@ impl Wire for ApiVersionsRequest<'_> {
     }
 }
 
-/// The answer to ApiVersions (key 18).
+/// The ApiVersions response (key 18).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiVersionsResponse<'a> {
     /// `ErrorCode`.
@@ -93,7 +93,7 @@ pub struct ApiVersionsResponse<'a> {
     pub finalized_features: Vec<FinalizedFeatureKey<'a>>,
     /// `ZkMigrationReady`; versions 3-4; tag 3; default false.
     pub zk_migration_ready: bool,
-    /// `Ringlog`: ours, to our own tools: 1 while it joins, then 2; versions 3-4; tag 7000; default 0.
+    /// `Ringlog`: Ringlog extension for its tools: 1 while joining, then 2; versions 3-4; tag 7000; default 0.
     pub ringlog: i8,
 }
 
@@ -118,7 +118,7 @@ impl<'a> ApiVersionsResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 4);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -126,7 +126,7 @@ impl<'a> ApiVersionsResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

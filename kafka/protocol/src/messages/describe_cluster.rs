@@ -13,7 +13,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by DescribeCluster (key 60).
+/// The DescribeCluster request (key 60).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeClusterRequest {
     /// `IncludeClusterAuthorizedOperations`.
@@ -36,7 +36,7 @@ impl DescribeClusterRequest {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 2);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -44,7 +44,7 @@ impl DescribeClusterRequest {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -79,7 +79,7 @@ impl Wire for DescribeClusterRequest {
     }
 }
 
-/// The answer to DescribeCluster (key 60).
+/// The DescribeCluster response (key 60).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeClusterResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -121,7 +121,7 @@ impl<'a> DescribeClusterResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 2);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -129,7 +129,7 @@ impl<'a> DescribeClusterResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

@@ -12,7 +12,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by DescribeUserScramCredentials (key 50).
+/// The DescribeUserScramCredentials request (key 50).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeUserScramCredentialsRequest<'a> {
     /// `Users`; may be null.
@@ -31,7 +31,7 @@ impl<'a> DescribeUserScramCredentialsRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -39,7 +39,7 @@ impl<'a> DescribeUserScramCredentialsRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -70,7 +70,7 @@ impl Wire for DescribeUserScramCredentialsRequest<'_> {
     }
 }
 
-/// The answer to DescribeUserScramCredentials (key 50).
+/// The DescribeUserScramCredentials response (key 50).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeUserScramCredentialsResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -95,7 +95,7 @@ impl<'a> DescribeUserScramCredentialsResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -103,7 +103,7 @@ impl<'a> DescribeUserScramCredentialsResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

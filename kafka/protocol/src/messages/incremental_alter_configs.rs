@@ -12,7 +12,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by IncrementalAlterConfigs (key 44).
+/// The IncrementalAlterConfigs request (key 44).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncrementalAlterConfigsRequest<'a> {
     /// `Resources`.
@@ -27,7 +27,7 @@ impl<'a> IncrementalAlterConfigsRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 1);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -35,7 +35,7 @@ impl<'a> IncrementalAlterConfigsRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -69,7 +69,7 @@ impl Wire for IncrementalAlterConfigsRequest<'_> {
     }
 }
 
-/// The answer to IncrementalAlterConfigs (key 44).
+/// The IncrementalAlterConfigs response (key 44).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncrementalAlterConfigsResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -84,7 +84,7 @@ impl<'a> IncrementalAlterConfigsResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 1);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -92,7 +92,7 @@ impl<'a> IncrementalAlterConfigsResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

@@ -12,7 +12,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by OffsetDelete (key 47).
+/// The OffsetDelete request (key 47).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffsetDeleteRequest<'a> {
     /// `GroupId`.
@@ -27,7 +27,7 @@ impl<'a> OffsetDeleteRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -35,7 +35,7 @@ impl<'a> OffsetDeleteRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -62,7 +62,7 @@ impl Wire for OffsetDeleteRequest<'_> {
     }
 }
 
-/// The answer to OffsetDelete (key 47).
+/// The OffsetDelete response (key 47).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OffsetDeleteResponse<'a> {
     /// `ErrorCode`.
@@ -79,7 +79,7 @@ impl<'a> OffsetDeleteResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -87,7 +87,7 @@ impl<'a> OffsetDeleteResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

@@ -13,7 +13,7 @@ use crate::uuid::Uuid;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by PushTelemetry (key 72).
+/// The PushTelemetry request (key 72).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushTelemetryRequest<'a> {
     /// `ClientInstanceId`.
@@ -34,7 +34,7 @@ impl<'a> PushTelemetryRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -42,7 +42,7 @@ impl<'a> PushTelemetryRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -73,7 +73,7 @@ impl Wire for PushTelemetryRequest<'_> {
     }
 }
 
-/// The answer to PushTelemetry (key 72).
+/// The PushTelemetry response (key 72).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushTelemetryResponse {
     /// `ThrottleTimeMs`.
@@ -88,7 +88,7 @@ impl PushTelemetryResponse {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -96,7 +96,7 @@ impl PushTelemetryResponse {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

@@ -13,7 +13,7 @@ use crate::uuid::Uuid;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by ReadShareGroupState (key 84).
+/// The ReadShareGroupState request (key 84).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadShareGroupStateRequest<'a> {
     /// `GroupId`.
@@ -28,7 +28,7 @@ impl<'a> ReadShareGroupStateRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -36,7 +36,7 @@ impl<'a> ReadShareGroupStateRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -64,7 +64,7 @@ impl Wire for ReadShareGroupStateRequest<'_> {
     }
 }
 
-/// The answer to ReadShareGroupState (key 84).
+/// The ReadShareGroupState response (key 84).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadShareGroupStateResponse<'a> {
     /// `Results`.
@@ -77,7 +77,7 @@ impl<'a> ReadShareGroupStateResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -85,7 +85,7 @@ impl<'a> ReadShareGroupStateResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

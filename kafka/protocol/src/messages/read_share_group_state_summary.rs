@@ -14,7 +14,7 @@ use crate::uuid::Uuid;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by ReadShareGroupStateSummary (key 87).
+/// The ReadShareGroupStateSummary request (key 87).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadShareGroupStateSummaryRequest<'a> {
     /// `GroupId`.
@@ -29,7 +29,7 @@ impl<'a> ReadShareGroupStateSummaryRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 1);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -37,7 +37,7 @@ impl<'a> ReadShareGroupStateSummaryRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -65,7 +65,7 @@ impl Wire for ReadShareGroupStateSummaryRequest<'_> {
     }
 }
 
-/// The answer to ReadShareGroupStateSummary (key 87).
+/// The ReadShareGroupStateSummary response (key 87).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadShareGroupStateSummaryResponse<'a> {
     /// `Results`.
@@ -78,7 +78,7 @@ impl<'a> ReadShareGroupStateSummaryResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 1);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -86,7 +86,7 @@ impl<'a> ReadShareGroupStateSummaryResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

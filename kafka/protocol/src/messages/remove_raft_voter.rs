@@ -13,7 +13,7 @@ use crate::uuid::Uuid;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by RemoveRaftVoter (key 81).
+/// The RemoveRaftVoter request (key 81).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoveRaftVoterRequest<'a> {
     /// `ClusterId`; may be null.
@@ -36,7 +36,7 @@ impl<'a> RemoveRaftVoterRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -44,7 +44,7 @@ impl<'a> RemoveRaftVoterRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -76,7 +76,7 @@ impl Wire for RemoveRaftVoterRequest<'_> {
     }
 }
 
-/// The answer to RemoveRaftVoter (key 81).
+/// The RemoveRaftVoter response (key 81).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoveRaftVoterResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -99,7 +99,7 @@ impl<'a> RemoveRaftVoterResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -107,7 +107,7 @@ impl<'a> RemoveRaftVoterResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

@@ -32,7 +32,7 @@ const CONSUMER_GROUP_RECORDS_TOPIC_PARTITIONS: &[Field] = &[
     Field::new("assignmentEpochs", Type::List(&Type::I32), 0, 0).nullable(0, 0).tagged(0),
 ];
 
-/// Those of `consumer_group_records.api`.
+/// The messages of `consumer_group_records.api`.
 pub const CONSUMER_GROUP_RECORDS: &[Shape] = &[
     Shape {
         name: "ConsumerGroupMetadataKey",
@@ -172,7 +172,7 @@ pub const CONSUMER_GROUP_RECORDS: &[Shape] = &[
 const CONSUMER_PROTOCOL_TOPIC_PARTITION: &[Field] =
     &[Field::new("topic", Type::String, 0, 3), Field::new("partitions", Type::List(&Type::I32), 0, 3)];
 
-/// Those of `consumer_protocol.api`.
+/// The messages of `consumer_protocol.api`.
 pub const CONSUMER_PROTOCOL: &[Shape] = &[
     Shape {
         name: "ConsumerProtocolAssignment",
@@ -210,7 +210,7 @@ const GROUP_METADATA_RECORD_MEMBER_METADATA: &[Field] = &[
     Field::new("assignment", Type::Bytes, 0, 4),
 ];
 
-/// Those of `group_metadata_record.api`.
+/// The messages of `group_metadata_record.api`.
 pub const GROUP_METADATA_RECORD: &[Shape] = &[
     Shape {
         name: "GroupMetadataKey",
@@ -264,7 +264,7 @@ const METADATA_RECORDS_CONTROLLER_FEATURE: &[Field] = &[
     Field::new("maxSupportedVersion", Type::I16, 0, 0),
 ];
 
-/// Those of `metadata_records.api`.
+/// The messages of `metadata_records.api`.
 pub const METADATA_RECORDS: &[Shape] = &[
     Shape {
         name: "RegisterBrokerRecord",
@@ -540,7 +540,7 @@ pub const METADATA_RECORDS: &[Shape] = &[
     },
 ];
 
-/// Those of `offset_commit_record.api`.
+/// The messages of `offset_commit_record.api`.
 pub const OFFSET_COMMIT_RECORD: &[Shape] = &[
     Shape {
         name: "LegacyOffsetCommitKey",
@@ -610,7 +610,7 @@ const QUORUM_RECORDS_ENDPOINT: &[Field] = &[
 const QUORUM_RECORDS_K_RAFT_VERSION_FEATURE: &[Field] =
     &[Field::new("minSupportedVersion", Type::I16, 0, 0), Field::new("maxSupportedVersion", Type::I16, 0, 0)];
 
-/// Those of `quorum_records.api`.
+/// The messages of `quorum_records.api`.
 pub const QUORUM_RECORDS: &[Shape] = &[
     Shape {
         name: "LeaderChangeMessage",
@@ -672,7 +672,7 @@ const SHARE_GROUP_RECORDS_TOPIC_PARTITIONS_INFO: &[Field] = &[
 const SHARE_GROUP_RECORDS_TOPIC_INFO: &[Field] =
     &[Field::new("topicId", Type::Uuid, 0, 0), Field::new("topicName", Type::String, 0, 0)];
 
-/// Those of `share_group_records.api`.
+/// The messages of `share_group_records.api`.
 pub const SHARE_GROUP_RECORDS: &[Shape] = &[
     Shape {
         name: "ShareGroupMemberMetadataKey",
@@ -789,7 +789,7 @@ const SHARE_STATE_RECORDS_STATE_BATCH: &[Field] = &[
     Field::new("deliveryCount", Type::I16, 0, 0),
 ];
 
-/// Those of `share_state_records.api`.
+/// The messages of `share_state_records.api`.
 pub const SHARE_STATE_RECORDS: &[Shape] = &[
     Shape {
         name: "ShareSnapshotKey",
@@ -888,7 +888,7 @@ const STREAMS_GROUP_RECORDS_COPARTITION_GROUP: &[Field] = &[
     Field::new("repartitionSourceTopics", Type::List(&Type::I16), 0, 0),
 ];
 
-/// Those of `streams_group_records.api`.
+/// The messages of `streams_group_records.api`.
 pub const STREAMS_GROUP_RECORDS: &[Shape] = &[
     Shape {
         name: "StreamsGroupMetadataKey",
@@ -1038,7 +1038,7 @@ pub const STREAMS_GROUP_RECORDS: &[Shape] = &[
 const TRANSACTION_LOG_RECORD_PARTITIONS_SCHEMA: &[Field] =
     &[Field::new("topic", Type::String, 0, 1), Field::new("partitionIds", Type::List(&Type::I32), 0, 1)];
 
-/// Those of `transaction_log_record.api`.
+/// The messages of `transaction_log_record.api`.
 pub const TRANSACTION_LOG_RECORD: &[Shape] = &[
     Shape {
         name: "TransactionLogKey",

@@ -15,7 +15,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by StreamsGroupDescribe (key 89).
+/// The StreamsGroupDescribe request (key 89).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsGroupDescribeRequest<'a> {
     /// `GroupIds`.
@@ -30,7 +30,7 @@ impl<'a> StreamsGroupDescribeRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -38,7 +38,7 @@ impl<'a> StreamsGroupDescribeRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -66,7 +66,7 @@ impl Wire for StreamsGroupDescribeRequest<'_> {
     }
 }
 
-/// The answer to StreamsGroupDescribe (key 89).
+/// The StreamsGroupDescribe response (key 89).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsGroupDescribeResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -81,7 +81,7 @@ impl<'a> StreamsGroupDescribeResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -89,7 +89,7 @@ impl<'a> StreamsGroupDescribeResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

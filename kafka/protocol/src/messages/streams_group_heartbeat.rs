@@ -1,8 +1,8 @@
 //! StreamsGroupHeartbeat, key 88, versions 0.
 //!
-//! The one request of a Kafka Streams process in its own protocol (KIP-1071): topology, tasks that it has, tasks that it
-//! shall have.
-//! v1 can request a topology description (KIP-1331), and allows the status MISSING_CLIENT_TAGS.
+//! The only membership request of the streams group protocol (KIP-1071). It carries the topology, the member's current
+//! tasks and its assigned tasks. v1 can request a topology description (KIP-1331), and allows the status
+//! MISSING_CLIENT_TAGS.
 //!
 //! These structs keep their released fields. [`streams_group_heartbeat_v1`](super::streams_group_heartbeat_v1) has every version.
 //!
@@ -16,7 +16,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by StreamsGroupHeartbeat (key 88).
+/// The StreamsGroupHeartbeat request (key 88).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsGroupHeartbeatRequest<'a> {
     /// `GroupId`.
@@ -85,7 +85,7 @@ impl<'a> StreamsGroupHeartbeatRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -93,7 +93,7 @@ impl<'a> StreamsGroupHeartbeatRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -241,7 +241,7 @@ impl Wire for StreamsGroupHeartbeatRequest<'_> {
     }
 }
 
-/// The answer to StreamsGroupHeartbeat (key 88).
+/// The StreamsGroupHeartbeat response (key 88).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsGroupHeartbeatResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -301,7 +301,7 @@ impl<'a> StreamsGroupHeartbeatResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -309,7 +309,7 @@ impl<'a> StreamsGroupHeartbeatResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

@@ -12,7 +12,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by StreamsGroupTopologyDescriptionUpdate (key 93).
+/// The StreamsGroupTopologyDescriptionUpdate request (key 93).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsGroupTopologyDescriptionUpdateRequest<'a> {
     /// `GroupId`.
@@ -31,7 +31,7 @@ impl<'a> StreamsGroupTopologyDescriptionUpdateRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -39,7 +39,7 @@ impl<'a> StreamsGroupTopologyDescriptionUpdateRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -68,7 +68,7 @@ impl Wire for StreamsGroupTopologyDescriptionUpdateRequest<'_> {
     }
 }
 
-/// The answer to StreamsGroupTopologyDescriptionUpdate (key 93).
+/// The StreamsGroupTopologyDescriptionUpdate response (key 93).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamsGroupTopologyDescriptionUpdateResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -85,7 +85,7 @@ impl<'a> StreamsGroupTopologyDescriptionUpdateResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -93,7 +93,7 @@ impl<'a> StreamsGroupTopologyDescriptionUpdateResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

@@ -1,8 +1,9 @@
 //! TxnOffsetCommit, key 28, versions 0-5.
 //!
-//! Offsets that a group gets when a transaction commits. v2 has leader epochs; v3 is flexible and names the member, so
-//! that a zombie is fenced (KIP-447); v4 can answer TRANSACTION_ABORTABLE; v5 enlists the group by itself (KIP-890).
-//! v6 has topic ids in place of names, and can return GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
+//! Commits a group's offsets as part of a transaction. v2 has leader epochs; v3 is flexible and identifies the member,
+//! so that a zombie is fenced (KIP-447); v4 can return TRANSACTION_ABORTABLE; v5 implicitly adds the group to the
+//! transaction (KIP-890). v6 has topic ids in place of names, and can return GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH
+//! (KIP-1319).
 //!
 //! These structs keep their released fields. [`txn_offset_commit_v6`](super::txn_offset_commit_v6) has every version.
 //!
@@ -16,7 +17,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by TxnOffsetCommit (key 28).
+/// The TxnOffsetCommit request (key 28).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnOffsetCommitRequest<'a> {
     /// `TransactionalId`.
@@ -58,7 +59,7 @@ impl<'a> TxnOffsetCommitRequest<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 5);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -66,7 +67,7 @@ impl<'a> TxnOffsetCommitRequest<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -139,7 +140,7 @@ impl Wire for TxnOffsetCommitRequest<'_> {
     }
 }
 
-/// The answer to TxnOffsetCommit (key 28).
+/// The TxnOffsetCommit response (key 28).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnOffsetCommitResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -154,7 +155,7 @@ impl<'a> TxnOffsetCommitResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 5);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -162,7 +163,7 @@ impl<'a> TxnOffsetCommitResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

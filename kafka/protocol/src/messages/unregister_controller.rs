@@ -12,7 +12,7 @@ use crate::types::Str;
 use crate::version::VersionRange;
 use crate::writer::{Sink, Wire, Writer};
 
-/// What a client asks by UnregisterController (key 94).
+/// The UnregisterController request (key 94).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnregisterControllerRequest {
     /// `ControllerId`.
@@ -25,7 +25,7 @@ impl UnregisterControllerRequest {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'_>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -33,7 +33,7 @@ impl UnregisterControllerRequest {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });
@@ -56,7 +56,7 @@ impl Wire for UnregisterControllerRequest {
     }
 }
 
-/// The answer to UnregisterController (key 94).
+/// The UnregisterController response (key 94).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnregisterControllerResponse<'a> {
     /// `ThrottleTimeMs`.
@@ -79,7 +79,7 @@ impl<'a> UnregisterControllerResponse<'a> {
     /// Versions that can be decoded and encoded.
     pub const VERSIONS: VersionRange = VersionRange::new(0, 0);
 
-    /// Reads a message of `version`; bytes behind it are left in `r`.
+    /// Reads a message of `version`; trailing bytes are left in `r`.
     pub fn decode(r: &mut Reader<'a>, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::Version { got: version, known: Self::VERSIONS });
@@ -87,7 +87,7 @@ impl<'a> UnregisterControllerResponse<'a> {
         FieldReader::run(r, |r| Self::read(r, version))
     }
 
-    /// Appends the message in `version` to `w`, or fails and leaves `w` as it was.
+    /// Appends the message in `version` to `w`, or fails and leaves `w` unchanged.
     pub fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(EncodeError::Version { got: version, known: Self::VERSIONS });

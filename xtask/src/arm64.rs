@@ -163,13 +163,13 @@ impl Broker {
 
         let (mut broker, deadline) = (Broker { process, address: String::new() }, Instant::now() + TIMEOUT);
         loop {
-            let said = fs::read_to_string(&log).map_err(failed)?;
-            if let Some(address) = ready_address(&said) {
+            let logged = fs::read_to_string(&log).map_err(failed)?;
+            if let Some(address) = ready_address(&logged) {
                 broker.address = address.to_owned();
                 return Ok(broker);
             }
             if Instant::now() > deadline || broker.process.try_wait().map_err(failed)?.is_some() {
-                return Err(format!("the broker did not become ready:\n{said}"));
+                return Err(format!("the broker did not become ready:\n{logged}"));
             }
             std::thread::sleep(Duration::from_millis(100));
         }

@@ -72,15 +72,15 @@ fn benches(root: &Path, filter: &str, args: &[&str]) -> Result<(), String> {
 /// The watched benches that have criterion's estimates of this kind, with the file.
 fn found(home: &Path, kind: &str) -> Vec<(String, PathBuf)> {
     let mut found = Vec::new();
-    let mut folders = vec![home.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        for path in fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
+    let mut dirs = vec![home.to_path_buf()];
+    while let Some(dir) = dirs.pop() {
+        for path in fs::read_dir(&dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
             let file = path.join("estimates.json");
-            let name = folder.strip_prefix(home).map(|name| name.display().to_string()).unwrap_or_default();
+            let name = dir.strip_prefix(home).map(|name| name.display().to_string()).unwrap_or_default();
             if path.ends_with(kind) && file.exists() && name.starts_with(WATCHED) {
                 found.push((name, file));
             } else if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             }
         }
     }
@@ -115,15 +115,15 @@ mod tests {
 
     /// Criterion's files for one bench whose median changed like this.
     fn changed(home: &Path, name: &str, low: f64, point: f64, high: f64) {
-        let folder = home.join(name).join("change");
-        fs::create_dir_all(&folder).unwrap();
+        let dir = home.join(name).join("change");
+        fs::create_dir_all(&dir).unwrap();
         let json = serde_json::json!({"mean": {}, "median": {"point_estimate": point, "confidence_interval":
             {"confidence_level": 0.95, "lower_bound": low, "upper_bound": high}}});
-        fs::write(folder.join("estimates.json"), json.to_string()).unwrap();
+        fs::write(dir.join("estimates.json"), json.to_string()).unwrap();
     }
 
     #[test]
-    fn only_what_is_slower_for_certain_counts() {
+    fn only_significant_slowdowns_count() {
         let home = std::env::temp_dir().join(format!("ringlog-xtask-bench-{}", std::process::id()));
         changed(&home, "hot_crc/crc-fast/1024", 0.12, 0.2, 0.3);
         changed(&home, "hot_append/100", 0.05, 0.2, 0.3);

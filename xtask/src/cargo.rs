@@ -46,15 +46,15 @@ impl Variant {
 
     /// The wrapper's name encodes its flags, because cargo distinguishes builds by that name.
     fn wrapper(self, target: &Path) -> Result<PathBuf, String> {
-        let folder = target.join("wrappers");
-        let path = folder.join(self.flags.replace(' ', "-"));
+        let dir = target.join("wrappers");
+        let path = dir.join(self.flags.replace(' ', "-"));
         // -Z flags are unstable. RUSTC_BOOTSTRAP enables them without switching to another toolchain.
         let unstable = if self.flags.contains("-Z") { "env RUSTC_BOOTSTRAP=1 " } else { "" };
         let text = format!("#!/bin/sh\nexec {unstable}\"$@\" {}\n", self.flags);
         if fs::read_to_string(&path).is_ok_and(|there| there == text) {
             return Ok(path);
         }
-        let written = fs::create_dir_all(&folder)
+        let written = fs::create_dir_all(&dir)
             .and_then(|()| fs::write(&path, text))
             .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o755)));
         written.map(|()| path.clone()).map_err(|error| format!("{}: {error}", path.display()))

@@ -35,8 +35,8 @@ fn edited(root: &Path) -> Result<BTreeSet<String>, String> {
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         // Crates can be nested, so a file belongs to the one with the longest matching path.
         let owner = |file: &str| {
-            let folders = members.iter().filter(|member| file.starts_with(&format!("{member}/")));
-            folders.max_by_key(|member| member.len()).and_then(|member| member.rsplit('/').next()).map(str::to_owned)
+            let dirs = members.iter().filter(|member| file.starts_with(&format!("{member}/")));
+            dirs.max_by_key(|member| member.len()).and_then(|member| member.rsplit('/').next()).map(str::to_owned)
         };
         Ok(text.lines().filter_map(owner).collect())
     };

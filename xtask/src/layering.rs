@@ -132,16 +132,16 @@ const TESTS_MAY: &[(&str, &[&str])] = &[
 
 /// Names every dependency that points the wrong way and every crate the table does not know.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
-    let mut wrong = broker::check(root)?;
-    wrong.extend(partition::check(root)?);
-    wrong.extend(engine::check(root)?);
-    wrong.extend(node::check(root)?);
+    let mut problems = broker::check(root)?;
+    problems.extend(partition::check(root)?);
+    problems.extend(engine::check(root)?);
+    problems.extend(node::check(root)?);
     for member in members(root)? {
         let manifest = read(&root.join(&member).join("Cargo.toml"))?;
         // A package is named after the last component of its directory.
         let member = member.rsplit('/').next().map_or_else(|| member.clone(), str::to_owned);
         let Some(allowed) = row(ALLOWED, &member) else {
-            wrong.push(format!(
+            problems.push(format!(
                 "{member}/: a crate that xtask/src/layering.rs does not know; add it there and say why in docs/architecture.md"
             ));
             continue;
@@ -152,13 +152,13 @@ pub(crate) fn check(root: &Path) -> Result<(), String> {
                 section == "dev-dependencies" && row(TESTS_MAY, &member).is_some_and(|t| t.contains(&name.as_str()));
             // A crate may switch on features of its own for its tests.
             if is_ours && name != member && !allowed.contains(&name.as_str()) && !tests_may {
-                wrong.push(format!(
+                problems.push(format!(
                     "{member}/Cargo.toml: [{section}] names `{name}`; {member} may only use {allowed:?}"
                 ));
             }
         }
     }
-    if wrong.is_empty() { Ok(()) } else { Err(format!("layering: {}", wrong.join("\nlayering: "))) }
+    if problems.is_empty() { Ok(()) } else { Err(format!("layering: {}", problems.join("\nlayering: "))) }
 }
 
 fn row(table: &'static [(&str, &[&str])], name: &str) -> Option<&'static [&'static str]> {

@@ -1,5 +1,5 @@
 //! `cargo xtask loom` and `shuttle`: the lock-free parts under every interleaving, and whole shards under random ones.
-//! What they prove is said in `loom-tests/README.md`.
+//! `loom-tests/README.md` describes what they prove.
 
 use crate::cargo::{LOOM, SHUTTLE};
 use std::path::Path;

@@ -1,6 +1,6 @@
-//! What people install: the package `ringlog` in `packaging/ringlog`, which `cargo install` finds, and the Debian package that
-//! `packaging/debian/build` makes of it. `cargo xtask deb` builds the latter. The quick test tier compiles the former, and
-//! the full tier installs it. The artifacts that are published are in `release`.
+//! What users install: the package `ringlog` in `packaging/ringlog`, which `cargo install` finds, and the Debian
+//! package that `packaging/debian/build` makes of it. `cargo xtask deb` builds the latter. The quick test tier compiles
+//! the former, and the full tier installs it. The artifacts that are published are in `release`.
 
 use crate::check::run;
 use std::fs;
@@ -88,8 +88,8 @@ pub(crate) fn read(root: &Path, name: &str) -> Result<String, String> {
 /// What a program prints; an error unless it succeeds.
 pub(crate) fn output(command: &mut Command) -> Result<String, String> {
     let output = command.stderr(Stdio::inherit()).output().map_err(|error| format!("{command:?}: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    if output.status.success() { Ok(said) } else { Err(format!("{command:?} ended with {}", output.status)) }
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    if output.status.success() { Ok(stdout) } else { Err(format!("{command:?} ended with {}", output.status)) }
 }
 
 fn text(path: &Path) -> String {

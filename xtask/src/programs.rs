@@ -72,7 +72,7 @@ fn list(root: &Path) -> PathBuf {
 struct Program {
     name: String,
     path: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     /// `cargo test --workspace` runs it.
     is_default: bool,
 }
@@ -88,14 +88,14 @@ fn programs(messages: &str) -> Vec<Program> {
 
 fn program(message: &Value) -> Option<Program> {
     let path = message["executable"].as_str().filter(|_| message["profile"]["test"] == true)?;
-    let folder = Path::new(message["manifest_path"].as_str()?).parent()?;
-    let package = folder.file_name()?.to_string_lossy();
+    let dir = Path::new(message["manifest_path"].as_str()?).parent()?;
+    let package = dir.file_name()?.to_string_lossy();
     let target = &message["target"];
     let name = match target["kind"][0].as_str()? {
         "test" => format!("{package}, tests/{}", target["name"].as_str()?),
         kind => format!("{package}, unit tests of its {kind}"),
     };
-    Some(Program { name, path: path.into(), folder: folder.into(), is_default: target["test"] == true })
+    Some(Program { name, path: path.into(), dir: dir.into(), is_default: target["test"] == true })
 }
 
 /// The examples in doc comments.
@@ -167,7 +167,7 @@ fn execute(program: &Program, args: &[&str], env: &[(&str, &str)]) -> std::io::R
     let log = File::create(&path)?;
     let mut command = Command::new("timeout");
     command.args(["--foreground", "--verbose", HANG_TIMEOUT]).arg(&program.path).arg("--quiet").args(args);
-    command.envs(env.iter().copied()).current_dir(&program.folder).stdout(log.try_clone()?).stderr(log);
+    command.envs(env.iter().copied()).current_dir(&program.dir).stdout(log.try_clone()?).stderr(log);
     let status = command.status()?;
     let output = String::from_utf8_lossy(&fs::read(path)?).into_owned();
 
@@ -185,8 +185,8 @@ mod tests {
     #[test]
     fn success_needs_the_summary_line() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, folder) = (directory.path().join("echo"), directory.path().into());
-        let program = Program { name: String::new(), path, folder, is_default: true };
+        let (path, dir) = (directory.path().join("echo"), directory.path().into());
+        let program = Program { name: String::new(), path, dir, is_default: true };
         std::os::unix::fs::symlink("/bin/echo", &program.path).unwrap();
 
         assert!(execute(&program, &["test result: ok. 5 passed"], &[]).unwrap().0);

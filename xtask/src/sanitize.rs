@@ -116,11 +116,11 @@ fn component(sysroot: &Path, name: &str, is_there: impl Fn() -> bool) -> Result<
     let toolchain = sysroot.file_name().unwrap_or_default().to_string_lossy();
     let add = ["component", "add", name, "--toolchain", &toolchain];
     eprintln!("{name} of {toolchain} is not installed; asking rustup for it");
-    let asked = Command::new("rustup").args(add).output();
+    let installed = Command::new("rustup").args(add).output();
     if is_there() {
         return Ok(());
     }
     let why =
-        asked.map_or_else(|error| error.to_string(), |out| String::from_utf8_lossy(&out.stderr).trim().to_owned());
-    Err(format!("cannot run here: {toolchain} has no {name}, and `rustup {}` did not bring it: {why}", add.join(" ")))
+        installed.map_or_else(|error| error.to_string(), |out| String::from_utf8_lossy(&out.stderr).trim().to_owned());
+    Err(format!("cannot run here: {toolchain} has no {name}, and `rustup {}` did not install it: {why}", add.join(" ")))
 }

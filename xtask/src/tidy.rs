@@ -9,35 +9,37 @@ use std::path::{Path, PathBuf};
 /// Checks that every Rust file starts with `//!`, has no markers of unfinished work, and uses unsafe only where
 /// allowed.
 pub(crate) fn check(root: &Path) -> Result<(), String> {
-    let mut wrong = deviations::check(root)?;
+    let mut problems = deviations::check(root)?;
     for file in sources(root) {
         let text = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
         if !text.starts_with("//!") && !text.starts_with("// @generated") {
-            wrong.push(format!("{name}: starts without `//!`: say what is here, and what is deliberately elsewhere"));
+            problems
+                .push(format!("{name}: starts without `//!`: say what is here, and what is deliberately elsewhere"));
         }
-        wrong.extend(compat::violations(&name, &text));
+        problems.extend(compat::violations(&name, &text));
         for (number, line) in text.lines().enumerate() {
             if line.split(|c: char| !c.is_alphanumeric()).any(|word| LATER.contains(&word))
                 && !name.starts_with("xtask/")
             {
-                wrong.push(format!("{name}:{}: leaves something for later; do it, or file an issue", number + 1));
+                problems.push(format!("{name}:{}: leaves something for later; do it, or file an issue", number + 1));
             }
             if name.starts_with("node/src/")
                 && !name.starts_with(TRANSPORTS_NAMED_IN)
                 && (line.contains("transport_tcp") || line.contains("transport_quic"))
             {
-                wrong.push(format!("{name}:{}: names a transport's crate outside {TRANSPORTS_NAMED_IN}", number + 1));
+                problems
+                    .push(format!("{name}:{}: names a transport's crate outside {TRANSPORTS_NAMED_IN}", number + 1));
             }
             if line.contains(UNSAFE)
                 && !line.trim_start().starts_with("//")
                 && !UNSAFE_LIVES_IN.iter().any(|p| name.starts_with(p))
             {
-                wrong.push(format!("{name}:{}: unsafe outside {UNSAFE_LIVES_IN:?}", number + 1));
+                problems.push(format!("{name}:{}: unsafe outside {UNSAFE_LIVES_IN:?}", number + 1));
             }
         }
     }
-    if wrong.is_empty() { Ok(()) } else { Err(format!("tidy: {}", wrong.join("\ntidy: "))) }
+    if problems.is_empty() { Ok(()) } else { Err(format!("tidy: {}", problems.join("\ntidy: "))) }
 }
 
 /// The one place where `node` sets up the built-in transports.
@@ -47,7 +49,7 @@ const LATER: &[&str] = &["TODO", "FIXME", "XXX"];
 const UNSAFE: &str = "unsafe {";
 
 /// The drivers, the buffer type, the mailbox; and outside the engine only what has no shard: boot and signals, the
-/// counting allocators of tests, the power switch of the rigs, the devices of the bench's long line.
+/// counting allocators of tests, the rigs' power cuts, and the devices of the bench's emulated WAN link.
 const UNSAFE_LIVES_IN: &[&str] = &[
     "engine/src/io/",
     "engine/src/mem/",
@@ -71,15 +73,15 @@ const UNSAFE_LIVES_IN: &[&str] = &[
 /// All Rust files below `root`, without build output.
 pub(crate) fn sources(root: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let mut folders = vec![root.to_path_buf()];
-    while let Some(folder) = folders.pop() {
-        let Ok(entries) = fs::read_dir(&folder) else { continue };
+    let mut dirs = vec![root.to_path_buf()];
+    while let Some(dir) = dirs.pop() {
+        let Ok(entries) = fs::read_dir(&dir) else { continue };
         for entry in entries.flatten() {
             let path = entry.path();
             let name = entry.file_name();
             let name = name.to_string_lossy();
             if path.is_dir() && !name.starts_with('.') && name != "target" && name != "node_modules" {
-                folders.push(path);
+                dirs.push(path);
             } else if name.ends_with(".rs") {
                 found.push(path);
             }

@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_difference_is_seen() {
+    fn every_kind_of_difference_is_detected() {
         let table = [
             ("\"apiKey\": 7", "\"apiKey\": 8", "key"),
             ("\"1-4\"", "\"1-5\"", "versions"),
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn removed_versions_are_held_against_the_older_release() {
+    fn removed_versions_are_compared_with_the_older_release() {
         let kafkas = r#"{"apiKey": 7, "validVersions": "0-4", "flexibleVersions": "none", "fields": [
             {"name": "Old", "type": "int32", "versions": "0-1"}, {"name": "New", "type": "int64", "versions": "1+"}]}"#;
         let line = "api 7 Thing  versions 2-5  legacy 0-1  flexible none";

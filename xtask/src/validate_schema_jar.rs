@@ -13,7 +13,7 @@ pub(crate) const RELEASE: &str = "4.4.0";
 /// The last release with the versions that 4.0 removed.
 pub(crate) const LEGACY_RELEASE: &str = "3.9.1";
 /// The directories of a jar that hold definitions.
-const FOLDERS: [&str; 2] = ["common/message/", "common/metadata/"];
+const DIRS: [&str; 2] = ["common/message/", "common/metadata/"];
 /// The maximum directory depth of the search for jars.
 const DEPTH_MAX: usize = 8;
 
@@ -52,7 +52,7 @@ fn open(jar: &Path) -> Result<Definitions, String> {
 
 pub(crate) fn absent(artifact: &str, release: &str) -> String {
     format!(
-        "not compared: {artifact}-{release}.jar is in none of $KAFKA_CLIENTS_JAR's folder, .cache, ~/.m2; \
+        "not compared: {artifact}-{release}.jar is in none of $KAFKA_CLIENTS_JAR's directory, .cache, ~/.m2; \
          `cargo xtask install` fetches it"
     )
 }
@@ -67,25 +67,25 @@ fn find(root: &Path, artifact: &str, release: &str) -> Option<PathBuf> {
     [named, cached, maven].into_iter().flatten().find(|path| path.is_file())
 }
 
-fn find_below(folder: &Path, name: &str, depth: usize) -> Option<PathBuf> {
+fn find_below(dir: &Path, name: &str, depth: usize) -> Option<PathBuf> {
     if depth == 0 {
         return None;
     }
-    let mut folders = Vec::new();
-    for entry in std::fs::read_dir(folder).ok()?.flatten() {
+    let mut dirs = Vec::new();
+    for entry in std::fs::read_dir(dir).ok()?.flatten() {
         match entry.file_type() {
-            Ok(kind) if kind.is_dir() => folders.push(entry.path()),
+            Ok(kind) if kind.is_dir() => dirs.push(entry.path()),
             Ok(_) if entry.file_name() == *name => return Some(entry.path()),
             _ => {}
         }
     }
-    folders.iter().find_map(|f| find_below(f, name, depth - 1))
+    dirs.iter().find_map(|f| find_below(f, name, depth - 1))
 }
 
 fn read_jar(bytes: &[u8]) -> Result<Definitions, String> {
     let mut found = Definitions::new();
     for entry in entries(bytes)? {
-        let name = FOLDERS.iter().find_map(|folder| entry.name.strip_prefix(folder));
+        let name = DIRS.iter().find_map(|dir| entry.name.strip_prefix(dir));
         let Some(name) = name.and_then(|name| name.strip_suffix(".json")) else { continue };
         let text = entry.content(bytes).map_err(|e| format!("{name}: {e}"))?;
         // Kafka's definitions have whole-line comments, which are not valid JSON.
@@ -94,7 +94,7 @@ fn read_jar(bytes: &[u8]) -> Result<Definitions, String> {
         // One file's name differs from the name of its message.
         found.insert(json["name"].as_str().unwrap_or(name).to_owned(), json);
     }
-    if found.is_empty() { Err(format!("no definitions under {}", FOLDERS.join(" or "))) } else { Ok(found) }
+    if found.is_empty() { Err(format!("no definitions under {}", DIRS.join(" or "))) } else { Ok(found) }
 }
 
 /// One file of a zip, as its central directory describes it.

@@ -18,16 +18,16 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
     let module_root = read(&sources.join("mod.rs"))?;
     let exports = exports(&module_root);
 
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for path in crate::tidy::sources(&sources) {
         let file = path.strip_prefix(&sources).unwrap_or(&path).to_string_lossy();
         if file != "mod.rs" {
-            wrong.extend(violations(&file, &read(&path)?, &exports));
+            problems.extend(violations(&file, &read(&path)?, &exports));
         }
     }
-    wrong.sort();
-    wrong.dedup();
-    Ok(wrong)
+    problems.sort();
+    problems.dedup();
+    Ok(problems)
 }
 
 fn violations(file: &str, text: &str, exports: &BTreeMap<&str, &str>) -> Vec<String> {

@@ -27,16 +27,16 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
     let lib = read(&sources.join("lib.rs"))?;
     let exports = exports(&lib);
 
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for path in crate::tidy::sources(&sources) {
         let file = path.strip_prefix(&sources).unwrap_or(&path).to_string_lossy();
         if file != "lib.rs" && file != "main.rs" {
-            wrong.extend(violations(&file, &read(&path)?, &exports));
+            problems.extend(violations(&file, &read(&path)?, &exports));
         }
     }
-    wrong.sort();
-    wrong.dedup();
-    Ok(wrong)
+    problems.sort();
+    problems.dedup();
+    Ok(problems)
 }
 
 fn layer(module: &str) -> Option<usize> {

@@ -32,7 +32,7 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
 }
 
 fn violations(files: &[(String, String)]) -> Vec<String> {
-    let (mut wrong, mut method_count) = (Vec::new(), 0);
+    let (mut problems, mut method_count) = (Vec::new(), 0);
     for (file, text) in files.iter().filter(|(file, _)| !file.contains("/tests/") && !file.ends_with("tests.rs")) {
         let lines = text.lines().take_while(|line| *line != "mod tests {");
         let code = Vec::from_iter(lines.filter(|line| !line.trim_start().starts_with("//")));
@@ -41,25 +41,27 @@ fn violations(files: &[(String, String)]) -> Vec<String> {
 
         let feature = FEATURES.iter().find(|(_, path)| file.starts_with(path));
         if feature.is_some() && names("Partitions") {
-            wrong.push(format!("{SOURCES}/{file}: a feature names `Partitions`; use `Replicas`, or add a `FollowUp`"));
+            problems
+                .push(format!("{SOURCES}/{file}: a feature names `Partitions`; use `Replicas`, or add a `FollowUp`"));
         }
         if feature.is_some() && code.iter().any(|line| line.contains(".queues")) {
-            wrong.push(format!("{SOURCES}/{file}: a feature uses the core's queues; add a command to `Replicas`"));
+            problems.push(format!("{SOURCES}/{file}: a feature uses the core's queues; add a command to `Replicas`"));
         }
         if file.starts_with("partition/") && file != MEETING_POINT {
             for (machine, _) in FEATURES.iter().filter(|it| Some(*it) != feature && names(it.0)) {
-                wrong.push(format!("{SOURCES}/{file}: names `{machine}`; report a `Change`, or see {MEETING_POINT}"));
+                problems
+                    .push(format!("{SOURCES}/{file}: names `{machine}`; report a `Change`, or see {MEETING_POINT}"));
             }
         }
     }
 
     if method_count > METHODS_MAX {
-        wrong.push(format!(
+        problems.push(format!(
             "`Partitions` has {method_count} methods, and may have {METHODS_MAX}; give a feature a machine of its own, as in \
              {SOURCES}/{MEETING_POINT}"
         ));
     }
-    wrong
+    problems
 }
 
 /// Whether the line has `name` outside of strings, and not as an enum's variant.

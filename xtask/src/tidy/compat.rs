@@ -26,22 +26,23 @@ pub(super) fn violations(name: &str, text: &str) -> Vec<String> {
         return Vec::new();
     }
 
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     let mut is_in_lint_attribute = false;
     for (number, line) in (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.starts_with("//")) {
         // rustfmt breaks a long attribute into several lines.
         is_in_lint_attribute |= line.starts_with('#') && (line.contains("allow(") || line.contains("expect("));
         let lints = line.split('"').next().unwrap_or_default();
         if is_in_lint_attribute && has_word(lints, "deprecated") && !RELEASED_TYPES_IN.contains(&name) {
-            wrong.push(format!("{name}:{number}: allows `deprecated`; use the replacement, or move this to `compat`"));
+            problems
+                .push(format!("{name}:{number}: allows `deprecated`; use the replacement, or move this to `compat`"));
         }
         is_in_lint_attribute &= !line.ends_with(']');
 
         if line.contains("compat::") && has_word(line, "compat") && !line.starts_with("pub use ") {
-            wrong.push(format!("{name}:{number}: uses `compat`, which other modules may only re-export"));
+            problems.push(format!("{name}:{number}: uses `compat`, which other modules may only re-export"));
         }
     }
-    wrong
+    problems
 }
 
 fn has_word(text: &str, word: &str) -> bool {

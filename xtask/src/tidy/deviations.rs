@@ -25,23 +25,23 @@ pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {
 /// `files` has the key and the text of each API file.
 fn violations(files: &[(u16, String)], page: &str) -> Vec<String> {
     let mut listed = listed_keys(page);
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for (key, text) in files {
         let words = text.lines().map_while(|line| line.strip_prefix("//!")).flat_map(str::split_whitespace);
         let head = Vec::from_iter(words).join(" ");
         if !head.contains("Deviation") {
-            wrong
+            problems
                 .push(format!("{API_FILES}/k{key:02}_*.rs: end its head with `Deviations: none known.`, or name them"));
         } else if !head.contains("Deviations: none known.") && !listed.remove(key) {
-            wrong.push(format!(
+            problems.push(format!(
                 "{PAGE}: API key {key} deviates from Kafka. Add a row to `{SECTION}` that says why lenient clients are safe"
             ));
         }
     }
-    wrong.extend(
+    problems.extend(
         listed.iter().map(|key| format!("{PAGE}: API key {key} has a row, but no API file names its deviation")),
     );
-    wrong
+    problems
 }
 
 /// The numbers in parentheses in the first column of the section's table.

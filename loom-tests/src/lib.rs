@@ -13,9 +13,9 @@
 use generator as _;
 
 #[cfg(any(loom, shuttle))]
-mod bed;
+mod wakeup;
 #[cfg(any(loom, shuttle))]
-pub use bed::{Bed, Bell};
+pub use wakeup::{DriverWaker, EventFd};
 
 /// For models with too many interleavings: those with at most three preemptions, where most bugs show.
 #[cfg(loom)]

@@ -20,7 +20,7 @@ mod sync {
 use engine::io::Waker;
 use loom::sync::atomic::{AtomicUsize, Ordering};
 use loom::thread;
-use loom_tests::{Bed, bounded};
+use loom_tests::{EventFd, bounded};
 use signal::Signal;
 use std::sync::Arc;
 use std::task::{self, Wake};
@@ -28,7 +28,7 @@ use std::task::{self, Wake};
 const WRITERS: usize = 2;
 
 /// The executor's sleep.
-struct Executor(Bed);
+struct Executor(EventFd);
 
 impl Wake for Executor {
     fn wake(self: Arc<Executor>) {
@@ -49,13 +49,13 @@ fn writers(mail: &Arc<AtomicUsize>, wake: impl Fn() + Clone + 'static) -> Vec<th
 }
 
 #[test]
-fn a_task_that_waits_hears_of_every_message() {
+fn a_waiting_task_is_woken_for_every_message() {
     bounded(|| {
         let (mail, signal) = (Arc::new(AtomicUsize::new(0)), Arc::new(Signal::default()));
-        let executor = Arc::new(Executor(Bed::new()));
+        let executor = Arc::new(Executor(EventFd::new()));
         let waker = task::Waker::from(Arc::clone(&executor));
-        let ringing = Arc::clone(&signal);
-        let writers = writers(&mail, move || ringing.wake());
+        let notifier = Arc::clone(&signal);
+        let writers = writers(&mail, move || notifier.wake());
         while mail.load(Ordering::Relaxed) < WRITERS {
             if !signal.take(&waker) {
                 executor.0.wait();
@@ -68,15 +68,15 @@ fn a_task_that_waits_hears_of_every_message() {
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn control_looked_before_the_waker_is_left() {
+fn control_checked_before_the_waker_is_registered() {
     bounded(|| {
         let (mail, signal) =
             (Arc::new(AtomicUsize::new(0)), Arc::new((sync::AtomicBool::new(false), sync::Mutex::new(None))));
-        let executor = Arc::new(Executor(Bed::new()));
-        let ringing = Arc::clone(&signal);
+        let executor = Arc::new(Executor(EventFd::new()));
+        let notifier = Arc::clone(&signal);
         let wake = move || {
-            if !ringing.0.swap(true, Ordering::AcqRel) {
-                let sleeper: Option<task::Waker> = ringing.1.lock().unwrap().take();
+            if !notifier.0.swap(true, Ordering::AcqRel) {
+                let sleeper: Option<task::Waker> = notifier.1.lock().unwrap().take();
                 sleeper.into_iter().for_each(task::Waker::wake);
             }
         };

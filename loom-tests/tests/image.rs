@@ -13,7 +13,7 @@ use engine::mailbox::{Endpoint, mesh_with_slots};
 use loom::cell::UnsafeCell;
 use loom::sync::Arc;
 use loom::thread;
-use loom_tests::{Bed, bounded};
+use loom_tests::{EventFd, bounded};
 use std::mem::ManuallyDrop;
 
 const READER: ShardId = ShardId(1);
@@ -53,7 +53,7 @@ fn make_next(newest: &mut Arc<Image>) {
 }
 
 /// Receives every version in order, and keeps the newest.
-fn follow(mut mail: Endpoint<Arc<Image>>, beds: &[std::sync::Arc<Bed>; 2]) {
+fn follow(mut mail: Endpoint<Arc<Image>>, eventfds: &[std::sync::Arc<EventFd>; 2]) {
     let mut held: Option<Arc<Image>> = None;
     let mut seen = 0;
     while seen < VERSIONS {
@@ -65,11 +65,11 @@ fn follow(mut mail: Endpoint<Arc<Image>>, beds: &[std::sync::Arc<Bed>; 2]) {
             seen += 1;
             held = Some(image);
         }
-        mail.flush(|shard| beds[usize::from(shard.0)].notify());
+        mail.flush(|shard| eventfds[usize::from(shard.0)].notify());
         if seen < VERSIONS
             && let Some(_asleep) = mail.park()
         {
-            beds[1].wait();
+            eventfds[1].wait();
         }
     }
 }
@@ -77,18 +77,18 @@ fn follow(mut mail: Endpoint<Arc<Image>>, beds: &[std::sync::Arc<Bed>; 2]) {
 #[test]
 fn every_version_arrives_whole_and_in_order() {
     bounded(|| {
-        let beds = [Bed::new(), Bed::new()].map(std::sync::Arc::new);
+        let eventfds = [EventFd::new(), EventFd::new()].map(std::sync::Arc::new);
         let mut ends = mesh_with_slots(2, 2).into_iter();
         let (mut mail, theirs) = (ends.next().unwrap(), ends.next().unwrap());
         let reader = {
-            let beds = beds.clone();
-            thread::spawn(move || follow(theirs, &beds))
+            let eventfds = eventfds.clone();
+            thread::spawn(move || follow(theirs, &eventfds))
         };
         let mut newest = Arc::new(Image::of(0));
         for _ in 0..VERSIONS {
             make_next(&mut newest);
             assert!(mail.send(READER, Arc::clone(&newest)).is_ok());
-            mail.flush(|shard| beds[usize::from(shard.0)].notify());
+            mail.flush(|shard| eventfds[usize::from(shard.0)].notify());
         }
         // If the reader has dropped its reference by now, this edits in place.
         make_next(&mut newest);
@@ -99,7 +99,7 @@ fn every_version_arrives_whole_and_in_order() {
 
 #[test]
 #[should_panic(expected = "Causality violation")]
-fn control_an_edit_in_place_that_asks_nobody() {
+fn control_an_edit_in_place_of_a_shared_image() {
     loom::model(|| {
         let newest = ManuallyDrop::new(Arc::new(Image::of(1)));
         let held = Arc::clone(&newest);

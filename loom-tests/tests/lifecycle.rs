@@ -13,19 +13,19 @@ use lifecycle::Lifecycle;
 use loom::cell::UnsafeCell;
 use loom::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use loom::thread;
-use loom_tests::{Bell, bounded};
+use loom_tests::{DriverWaker, bounded};
 use std::sync::Arc;
 
 const SHARDS: usize = 2;
 
-fn crew() -> (Arc<Lifecycle>, Vec<Arc<Bell>>) {
-    let bells: Vec<_> = (0..SHARDS).map(|_| Arc::new(Bell::new())).collect();
-    let wakers = bells.iter().map(|bell| Arc::clone(bell) as Arc<dyn Waker>).collect();
-    (Arc::new(Lifecycle::new(wakers)), bells)
+fn setup() -> (Arc<Lifecycle>, Vec<Arc<DriverWaker>>) {
+    let wakeups: Vec<_> = (0..SHARDS).map(|_| Arc::new(DriverWaker::new())).collect();
+    let wakers = wakeups.iter().map(|wakeup| Arc::clone(wakeup) as Arc<dyn Waker>).collect();
+    (Arc::new(Lifecycle::new(wakers)), wakeups)
 }
 
 /// Runs a shard's loop until all shards are drained. `connections` counts those of all shards, initially one each.
-fn serve_until_stopped(lifecycle: &Lifecycle, bell: &Bell, connections: &AtomicUsize) {
+fn serve_until_stopped(lifecycle: &Lifecycle, wakeup: &DriverWaker, connections: &AtomicUsize) {
     let mut drained = false;
     loop {
         if !drained && lifecycle.is_stop_requested() {
@@ -37,20 +37,20 @@ fn serve_until_stopped(lifecycle: &Lifecycle, bell: &Bell, connections: &AtomicU
             assert_eq!(connections.load(Ordering::Relaxed), 0, "closed before the last connection had gone");
             return;
         }
-        bell.sleep();
+        wakeup.sleep();
     }
 }
 
 #[test]
-fn every_shard_hears_of_the_stop_and_closes_after_the_last_connection() {
+fn every_shard_sees_the_stop_and_closes_after_the_last_connection() {
     bounded(|| {
-        let (lifecycle, bells) = crew();
+        let (lifecycle, wakeups) = setup();
         let connections = Arc::new(AtomicUsize::new(SHARDS));
-        let shards: Vec<_> = bells
+        let shards: Vec<_> = wakeups
             .into_iter()
-            .map(|bell| {
+            .map(|wakeup| {
                 let (lifecycle, connections) = (Arc::clone(&lifecycle), Arc::clone(&connections));
-                thread::spawn(move || serve_until_stopped(&lifecycle, &bell, &connections))
+                thread::spawn(move || serve_until_stopped(&lifecycle, &wakeup, &connections))
             })
             .collect();
         lifecycle.request_stop();
@@ -59,9 +59,9 @@ fn every_shard_hears_of_the_stop_and_closes_after_the_last_connection() {
 }
 
 #[test]
-fn who_is_let_in_finds_the_metadata_complete() {
+fn a_shard_that_opens_sees_complete_metadata() {
     loom::model(|| {
-        let (lifecycle, bells) = crew();
+        let (lifecycle, wakeups) = setup();
         let metadata = Arc::new(UnsafeCell::new(0));
         let (open, complete) = (Arc::clone(&lifecycle), Arc::clone(&metadata));
         let starter = thread::spawn(move || {
@@ -70,7 +70,7 @@ fn who_is_let_in_finds_the_metadata_complete() {
             open.open();
         });
         while !lifecycle.is_open() {
-            bells[1].sleep();
+            wakeups[1].sleep();
         }
         // SAFETY: loom reports a write that is not ordered before.
         assert_eq!(metadata.with(|at| unsafe { *at }), 7);
@@ -79,16 +79,16 @@ fn who_is_let_in_finds_the_metadata_complete() {
 }
 
 #[test]
-fn who_sleeps_hears_that_memory_is_wanted() {
+fn memory_demand_wakes_a_sleeping_shard() {
     loom::model(|| {
-        let (lifecycle, bells) = crew();
+        let (lifecycle, wakeups) = setup();
         let wanting = Arc::clone(&lifecycle);
         let reader = thread::spawn(move || {
             wanting.update_read_demand(0, 5);
             wanting.update_read_demand(5, 8);
         });
         while lifecycle.read_demand_bytes() == 0 {
-            bells[1].sleep();
+            wakeups[1].sleep();
         }
         reader.join().unwrap();
         assert_eq!(lifecycle.read_demand_bytes(), 8);
@@ -100,16 +100,16 @@ fn who_sleeps_hears_that_memory_is_wanted() {
 /// Negative control: wakes the shards before it publishes the state change.
 #[test]
 #[should_panic(expected = "deadlock")]
-fn control_woken_before_the_stop_is_said() {
+fn control_woken_before_the_stop_is_published() {
     loom::model(|| {
-        let (stop, bell) = (Arc::new(AtomicBool::new(false)), Arc::new(Bell::new()));
-        let (said, waker) = (Arc::clone(&stop), Arc::clone(&bell));
+        let (stop, wakeup) = (Arc::new(AtomicBool::new(false)), Arc::new(DriverWaker::new()));
+        let (flag, waker) = (Arc::clone(&stop), Arc::clone(&wakeup));
         let signals = thread::spawn(move || {
             waker.wake();
-            said.store(true, Ordering::Release);
+            flag.store(true, Ordering::Release);
         });
         while !stop.load(Ordering::Acquire) {
-            bell.sleep();
+            wakeup.sleep();
         }
         signals.join().unwrap();
     });
@@ -120,7 +120,7 @@ fn control_woken_before_the_stop_is_said() {
 #[should_panic(expected = "closed before")]
 fn control_drained_before_the_connection_is_gone() {
     loom::model(|| {
-        let (lifecycle, bells) = crew();
+        let (lifecycle, wakeups) = setup();
         let connections = Arc::new(AtomicUsize::new(SHARDS));
         let (early, left) = (Arc::clone(&lifecycle), Arc::clone(&connections));
         lifecycle.request_stop();
@@ -128,7 +128,7 @@ fn control_drained_before_the_connection_is_gone() {
             early.mark_drained();
             left.fetch_sub(1, Ordering::Relaxed);
         });
-        serve_until_stopped(&lifecycle, &bells[1], &connections);
+        serve_until_stopped(&lifecycle, &wakeups[1], &connections);
         shard.join().unwrap();
     });
 }

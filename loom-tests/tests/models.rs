@@ -11,7 +11,7 @@ use engine::mailbox::{Endpoint, ParkState, mesh_with_slots, ring};
 use loom::sync::Arc;
 use loom::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
 use loom::thread;
-use loom_tests::{Bed, bounded};
+use loom_tests::{EventFd, bounded};
 use std::collections::VecDeque;
 use std::mem::ManuallyDrop;
 
@@ -185,12 +185,12 @@ fn no_wake_up_is_lost() {
     loom::model(|| {
         let (mut sender, mut receiver) = ring(1);
         let park = Arc::new(ParkState::new());
-        let bed = Arc::new(Bed::new());
-        let (parked, alarm) = (Arc::clone(&park), Arc::clone(&bed));
+        let eventfd = Arc::new(EventFd::new());
+        let (parked, notifier) = (Arc::clone(&park), Arc::clone(&eventfd));
         let writer = thread::spawn(move || {
             sender.try_push(7).unwrap();
             if parked.must_wake() {
-                alarm.notify();
+                notifier.notify();
             }
         });
         let got = loop {
@@ -199,7 +199,7 @@ fn no_wake_up_is_lost() {
             }
             park.announce();
             if receiver.is_empty() {
-                bed.wait();
+                eventfd.wait();
             }
             park.retract();
         };
@@ -212,17 +212,17 @@ fn no_wake_up_is_lost() {
 fn of_two_writers_one_wakes_and_nothing_is_lost() {
     bounded(|| {
         let park = Arc::new(ParkState::new());
-        let bed = Arc::new(Bed::new());
+        let eventfd = Arc::new(EventFd::new());
         let mut receivers = Vec::new();
         let writers: Vec<_> = (0..2)
             .map(|value| {
                 let (mut sender, receiver) = ring(1);
                 receivers.push(receiver);
-                let (parked, alarm) = (Arc::clone(&park), Arc::clone(&bed));
+                let (parked, notifier) = (Arc::clone(&park), Arc::clone(&eventfd));
                 thread::spawn(move || {
                     sender.try_push(value).unwrap();
                     if parked.must_wake() {
-                        alarm.notify();
+                        notifier.notify();
                     }
                 })
             })
@@ -232,7 +232,7 @@ fn of_two_writers_one_wakes_and_nothing_is_lost() {
             got.extend(receivers.iter_mut().filter_map(|receiver| receiver.try_pop()));
             park.announce();
             if got.len() < 2 && receivers.iter_mut().all(|receiver| receiver.is_empty()) {
-                bed.wait();
+                eventfd.wait();
             }
             park.retract();
         }
@@ -244,8 +244,8 @@ fn of_two_writers_one_wakes_and_nothing_is_lost() {
 fn a_sender_without_room_is_woken() {
     loom::model(|| {
         let (mut sender, mut receiver) = ring(1);
-        let bed = Arc::new(Bed::new());
-        let alarm = Arc::clone(&bed);
+        let eventfd = Arc::new(EventFd::new());
+        let notifier = Arc::clone(&eventfd);
         let reader = thread::spawn(move || {
             let mut got = Vec::new();
             while got.len() < 2 {
@@ -254,7 +254,7 @@ fn a_sender_without_room_is_woken() {
                     None => thread::yield_now(),
                 }
                 if receiver.take_stalled() {
-                    alarm.notify();
+                    notifier.notify();
                 }
             }
             got
@@ -264,7 +264,7 @@ fn a_sender_without_room_is_woken() {
         while let Err(again) = sender.try_push(value) {
             value = again;
             if sender.stall() {
-                bed.wait();
+                eventfd.wait();
             }
         }
         assert_eq!(reader.join().unwrap(), [1, 2]);
@@ -278,8 +278,8 @@ fn endpoints_at_capacity_one() {
     bounded(|| {
         let mut ends = mesh_with_slots(2, 1).into_iter();
         let (mut a, mut b) = (ends.next().unwrap(), ends.next().unwrap());
-        let beds = [Arc::new(Bed::new()), Arc::new(Bed::new())];
-        let bs = [Arc::clone(&beds[0]), Arc::clone(&beds[1])];
+        let eventfds = [Arc::new(EventFd::new()), Arc::new(EventFd::new())];
+        let bs = [Arc::clone(&eventfds[0]), Arc::clone(&eventfds[1])];
         let reader = thread::spawn(move || {
             let mut got = Vec::new();
             while got.len() < 2 {
@@ -299,12 +299,12 @@ fn endpoints_at_capacity_one() {
         a.send(B, 1).unwrap();
         a.send(B, 2).unwrap();
         loop {
-            a.flush(|shard| beds[usize::from(shard.0)].notify());
+            a.flush(|shard| eventfds[usize::from(shard.0)].notify());
             if a.pending_total() == 0 {
                 break;
             }
             if let Some(_asleep) = a.park() {
-                beds[0].wait();
+                eventfds[0].wait();
             }
         }
         assert_eq!(reader.join().unwrap().0, [1, 2]);
@@ -312,7 +312,7 @@ fn endpoints_at_capacity_one() {
 }
 
 /// Receives `count` values as a shard does, sleeping whenever there are none.
-fn receive(me: &mut Endpoint<u32>, bed: &Bed, count: usize) -> Vec<u32> {
+fn receive(me: &mut Endpoint<u32>, eventfd: &EventFd, count: usize) -> Vec<u32> {
     let mut got = Vec::new();
     loop {
         got.extend(std::iter::from_fn(|| me.recv()).map(|(_, value)| value));
@@ -320,7 +320,7 @@ fn receive(me: &mut Endpoint<u32>, bed: &Bed, count: usize) -> Vec<u32> {
             return got;
         }
         if let Some(_asleep) = me.park() {
-            bed.wait();
+            eventfd.wait();
         }
     }
 }
@@ -331,14 +331,14 @@ fn send_to_sleeper(values: &'static [&'static [u32]], flushes: bool) {
     bounded(move || {
         let mut ends = mesh_with_slots(values.len() + 1, 2).into_iter();
         // The deadlock is reported by a panic, and loom's own Arc must not be dropped while that unwinds.
-        let (mut receiver, bed) = (ManuallyDrop::new(ends.next().unwrap()), std::sync::Arc::new(Bed::new()));
+        let (mut receiver, eventfd) = (ManuallyDrop::new(ends.next().unwrap()), std::sync::Arc::new(EventFd::new()));
         let send = |(mut end, values): (Endpoint<u32>, &'static &'static [u32])| {
-            let alarm = bed.clone();
+            let notifier = eventfd.clone();
             thread::spawn(move || {
                 for value in *values {
                     end.send(ShardId(0), *value).unwrap();
                     if flushes {
-                        end.flush(|_| alarm.notify());
+                        end.flush(|_| notifier.notify());
                     }
                 }
             })
@@ -346,7 +346,7 @@ fn send_to_sleeper(values: &'static [&'static [u32]], flushes: bool) {
         let senders = Vec::from_iter(ends.zip(values).map(send));
 
         let expected = values.concat();
-        let mut got = receive(&mut receiver, &bed, expected.len());
+        let mut got = receive(&mut receiver, &eventfd, expected.len());
         got.sort_unstable();
         assert_eq!(got, expected);
         senders.into_iter().for_each(|sender| sender.join().unwrap());
@@ -367,7 +367,7 @@ fn an_outdated_ready_bit_loses_no_message() {
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn control_a_ready_bit_alone_wakes_nobody() {
+fn control_a_ready_bit_alone_wakes_no_receiver() {
     send_to_sleeper(&[&[1]], false);
 }
 
@@ -376,7 +376,7 @@ fn control_a_ready_bit_alone_wakes_nobody() {
 enum Missing {
     ReaderFence,
     WriterFence,
-    SecondLook,
+    Recheck,
 }
 
 fn broken(missing: Missing) {
@@ -385,15 +385,15 @@ fn broken(missing: Missing) {
         let (mut sender, receiver) = ring(1);
         let mut receiver = ManuallyDrop::new(receiver);
         let parked = std::sync::Arc::new(AtomicBool::new(false));
-        let bed = std::sync::Arc::new(Bed::new());
-        let (flag, alarm) = (parked.clone(), bed.clone());
+        let eventfd = std::sync::Arc::new(EventFd::new());
+        let (flag, notifier) = (parked.clone(), eventfd.clone());
         let writer = thread::spawn(move || {
             sender.try_push(7).unwrap();
             if missing != Missing::WriterFence {
                 fence(Ordering::SeqCst);
             }
             if flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::AcqRel) {
-                alarm.notify();
+                notifier.notify();
             }
         });
         while receiver.try_pop().is_none() {
@@ -401,8 +401,8 @@ fn broken(missing: Missing) {
             if missing != Missing::ReaderFence {
                 fence(Ordering::SeqCst);
             }
-            if missing == Missing::SecondLook || receiver.is_empty() {
-                bed.wait();
+            if missing == Missing::Recheck || receiver.is_empty() {
+                eventfd.wait();
             }
             parked.store(false, Ordering::Relaxed);
         }
@@ -425,6 +425,6 @@ fn control_without_the_writers_fence() {
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn control_without_the_second_look() {
-    broken(Missing::SecondLook);
+fn control_without_the_recheck() {
+    broken(Missing::Recheck);
 }

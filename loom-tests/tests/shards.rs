@@ -20,7 +20,7 @@ use engine::mailbox::{Endpoint, mesh_with_slots};
 use engine::shard::{Io, Semaphore};
 use engine::time::Mono;
 use lifecycle::Lifecycle;
-use loom_tests::Bell;
+use loom_tests::DriverWaker;
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 use std::cell::RefCell;
@@ -29,18 +29,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The number of requests that a shard sends to each other shard, unless it is stopped first.
-const QUESTIONS: u64 = 4;
+const REQUESTS: u64 = 4;
 
 /// A message between two shards, numbered by its sender.
 struct Message {
     number: u64,
-    what: What,
+    body: Body,
 }
 
 #[derive(Clone, Copy)]
-enum What {
-    Question(u64),
-    Answer(u64),
+enum Body {
+    Request(u64),
+    Response(u64),
 }
 
 /// The step that a negative control omits from the loop.
@@ -48,13 +48,13 @@ enum What {
 enum Missing {
     Nothing,
     /// Sleeps without checking the mailbox again.
-    SecondLook,
+    Recheck,
     /// Does not wake the receiver of a message.
     Wake,
     /// Checks the helper's completions before it clears the wake signal.
     DriversOrder,
     /// Checks the lifecycle stage before the turn clears the wake signal, but not after.
-    LookAfterTheBell,
+    StageCheckAfterTurn,
 }
 
 /// One shard and its state for each other shard, by shard index.
@@ -65,11 +65,11 @@ struct Shard {
     lifecycle: Arc<Lifecycle>,
     work: Semaphore,
     /// The responses that tasks have produced.
-    answers: Rc<RefCell<VecDeque<(usize, u64)>>>,
+    responses: Rc<RefCell<VecDeque<(usize, u64)>>>,
     sent: Vec<u64>,
     received: Vec<u64>,
-    asked: Vec<u64>,
-    unanswered: Vec<BTreeSet<u64>>,
+    requested: Vec<u64>,
+    outstanding: Vec<BTreeSet<u64>>,
     drained: bool,
     missing: Missing,
 }
@@ -90,55 +90,55 @@ impl Shard {
             io,
             mail,
             lifecycle,
-            answers: Rc::default(),
+            responses: Rc::default(),
             sent: zeros(),
             received: zeros(),
-            asked: zeros(),
-            unanswered: vec![BTreeSet::new(); shards],
+            requested: zeros(),
+            outstanding: vec![BTreeSet::new(); shards],
             drained: false,
             missing,
         }
     }
 
-    fn send(&mut self, to: usize, what: What) {
+    fn send(&mut self, to: usize, body: Body) {
         let number = self.sent[to];
         self.sent[to] += 1;
-        assert!(self.mail.send(ShardId(to as u16), Message { number, what }).is_ok(), "a shard ended too early");
+        assert!(self.mail.send(ShardId(to as u16), Message { number, body }).is_ok(), "a shard ended too early");
     }
 
     fn receive(&mut self) {
-        while let Some((from, Message { number, what })) = self.mail.recv() {
+        while let Some((from, Message { number, body })) = self.mail.recv() {
             let from = usize::from(from.0);
-            assert_eq!(number, self.received[from], "shard {} hears from {from} once and in order", self.me);
+            assert_eq!(number, self.received[from], "shard {} receives from {from} once and in order", self.me);
             self.received[from] += 1;
-            match what {
-                What::Question(n) => self.work_on(from, n),
-                What::Answer(n) => assert!(self.unanswered[from].remove(&n), "answered twice, or never asked"),
+            match body {
+                Body::Request(n) => self.work_on(from, n),
+                Body::Response(n) => assert!(self.outstanding[from].remove(&n), "a duplicate or unsolicited response"),
             }
         }
     }
 
     /// Simulates a request's disk work: two operations, with a yield between them.
     fn work_on(&self, from: usize, n: u64) {
-        let (io, work, answers) = (self.io.clone(), self.work.clone(), Rc::clone(&self.answers));
+        let (io, work, responses) = (self.io.clone(), self.work.clone(), Rc::clone(&self.responses));
         self.io.spawn(async move {
             let _permit = work.acquire().await;
             let (one, other) = (io.call(Op::Timer { at: Mono(n) }), io.call(Op::Timer { at: Mono(n) }));
             other.await;
             io.yield_now().await;
             one.await;
-            answers.borrow_mut().push_back((from, n));
+            responses.borrow_mut().push_back((from, n));
         });
     }
 
-    fn ask(&mut self) {
-        for to in 0..self.asked.len() {
-            let may = to != self.me && self.asked[to] < QUESTIONS && !self.lifecycle.is_stop_requested();
+    fn send_requests(&mut self) {
+        for to in 0..self.requested.len() {
+            let may = to != self.me && self.requested[to] < REQUESTS && !self.lifecycle.is_stop_requested();
             if may && self.mail.pending_total() < 2 && thread_rng().gen_bool(0.7) {
-                let n = self.asked[to];
-                self.asked[to] += 1;
-                self.unanswered[to].insert(n);
-                self.send(to, What::Question(n));
+                let n = self.requested[to];
+                self.requested[to] += 1;
+                self.outstanding[to].insert(n);
+                self.send(to, Body::Request(n));
             }
         }
     }
@@ -146,16 +146,16 @@ impl Shard {
     /// Whether this shard has no more requests to send or responses to receive.
     fn has_finished(&self) -> bool {
         let stopped = self.lifecycle.is_stop_requested();
-        let all_asked = (0..self.asked.len()).all(|to| to == self.me || self.asked[to] == QUESTIONS);
-        (stopped || all_asked) && self.unanswered.iter().all(BTreeSet::is_empty)
+        let all_requested = (0..self.requested.len()).all(|to| to == self.me || self.requested[to] == REQUESTS);
+        (stopped || all_requested) && self.outstanding.iter().all(BTreeSet::is_empty)
     }
 
     fn turn(&mut self) {
         self.io.turn(&mut Vec::new());
         self.receive();
-        self.ask();
-        while let Some((to, n)) = { self.answers.borrow_mut().pop_front() } {
-            self.send(to, What::Answer(n));
+        self.send_requests();
+        while let Some((to, n)) = { self.responses.borrow_mut().pop_front() } {
+            self.send(to, Body::Response(n));
         }
         let io = &self.io;
         let wakes = self.missing != Missing::Wake;
@@ -178,12 +178,12 @@ impl Shard {
 
     /// True when the next turn has something to do already.
     fn is_busy(&self) -> bool {
-        let asks_again = !self.drained && !self.has_finished() && self.unanswered.iter().all(BTreeSet::is_empty);
-        asks_again || !self.answers.borrow().is_empty()
+        let sends_again = !self.drained && !self.has_finished() && self.outstanding.iter().all(BTreeSet::is_empty);
+        sends_again || !self.responses.borrow().is_empty()
     }
 
     fn sleep(&mut self) {
-        if self.missing == Missing::SecondLook {
+        if self.missing == Missing::Recheck {
             self.io.park(None);
         } else if let Some(_asleep) = self.mail.park() {
             self.io.park(None);
@@ -195,9 +195,9 @@ impl Shard {
         loop {
             let seen_early = self.has_ended();
             self.turn();
-            let has_ended = if self.missing == Missing::LookAfterTheBell { seen_early } else { self.has_ended() };
+            let has_ended = if self.missing == Missing::StageCheckAfterTurn { seen_early } else { self.has_ended() };
             if has_ended {
-                return self.asked.iter().sum();
+                return self.requested.iter().sum();
             }
             if self.is_busy() { thread::yield_now() } else { self.sleep() }
         }
@@ -206,17 +206,17 @@ impl Shard {
 
 /// Runs one schedule: `shards` shards exchange messages through one-slot rings, and stop at an arbitrary point.
 fn talk(shards: usize, missing: Missing) {
-    let bells: Vec<_> = (0..shards).map(|_| Arc::new(Bell::new())).collect();
-    let wakers: Vec<_> = bells.iter().map(|bell| Arc::clone(bell) as Arc<dyn Waker>).collect();
+    let wakeups: Vec<_> = (0..shards).map(|_| Arc::new(DriverWaker::new())).collect();
+    let wakers: Vec<_> = wakeups.iter().map(|wakeup| Arc::clone(wakeup) as Arc<dyn Waker>).collect();
     let lifecycle = Arc::new(Lifecycle::new(wakers.clone()));
-    let order = if missing == Missing::DriversOrder { ReapOrder::RepliesFirst } else { ReapOrder::BellFirst };
+    let order = if missing == Missing::DriversOrder { ReapOrder::RepliesFirst } else { ReapOrder::SignalFirst };
     let threads: Vec<_> = mesh_with_slots(shards, 1)
         .into_iter()
-        .zip(bells)
-        .map(|(mail, bell)| {
+        .zip(wakeups)
+        .map(|(mail, wakeup)| {
             let (lifecycle, wakers) = (Arc::clone(&lifecycle), wakers.clone());
             thread::spawn(move || {
-                let mut driver = HelperDriver::new(bell, order);
+                let mut driver = HelperDriver::new(wakeup, order);
                 driver.set_peers(wakers);
                 Shard::new(shards, mail, lifecycle, driver, missing).run()
             })
@@ -226,7 +226,7 @@ fn talk(shards: usize, missing: Missing) {
         thread::yield_now();
     }
     lifecycle.request_stop();
-    threads.into_iter().for_each(|shard| assert!(shard.join().unwrap() <= QUESTIONS * (shards as u64 - 1)));
+    threads.into_iter().for_each(|shard| assert!(shard.join().unwrap() <= REQUESTS * (shards as u64 - 1)));
 }
 
 fn runs(usual: usize) -> usize {
@@ -234,12 +234,12 @@ fn runs(usual: usize) -> usize {
 }
 
 #[test]
-fn two_shards_hear_everything_once_and_in_order() {
+fn two_shards_receive_everything_once_and_in_order() {
     shuttle::check_random(|| talk(2, Missing::Nothing), runs(4_000));
 }
 
 #[test]
-fn three_shards_hear_everything_once_and_in_order() {
+fn three_shards_receive_everything_once_and_in_order() {
     shuttle::check_random(|| talk(3, Missing::Nothing), runs(2_000));
 }
 
@@ -251,8 +251,8 @@ fn three_shards_of_which_some_are_slow() {
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn control_without_the_second_look() {
-    shuttle::check_random(|| talk(2, Missing::SecondLook), 10_000);
+fn control_without_the_recheck() {
+    shuttle::check_random(|| talk(2, Missing::Recheck), 10_000);
 }
 
 #[test]
@@ -263,12 +263,12 @@ fn control_without_a_wake() {
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn control_a_driver_that_silences_its_bell_too_late() {
+fn control_a_driver_that_clears_its_signal_too_late() {
     shuttle::check_random(|| talk(2, Missing::DriversOrder), 10_000);
 }
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn control_a_loop_that_looks_at_the_stages_too_early() {
-    shuttle::check_random(|| talk(2, Missing::LookAfterTheBell), 10_000);
+fn control_a_loop_that_checks_the_stages_too_early() {
+    shuttle::check_random(|| talk(2, Missing::StageCheckAfterTurn), 10_000);
 }

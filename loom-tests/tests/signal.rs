@@ -8,33 +8,33 @@ use engine::mailbox::Signal;
 use loom::sync::Arc;
 use loom::sync::atomic::{AtomicUsize, Ordering};
 use loom::thread;
-use loom_tests::{Bed, Bell, bounded};
+use loom_tests::{DriverWaker, EventFd, bounded};
 
 const WRITERS: usize = 2;
 
 /// Spawns threads that each send one message with relaxed ordering, so that only the wake-up makes it visible.
-fn writers(mail: &Arc<AtomicUsize>, bell: &Arc<Bell>) -> Vec<thread::JoinHandle<()>> {
+fn writers(mail: &Arc<AtomicUsize>, wakeup: &Arc<DriverWaker>) -> Vec<thread::JoinHandle<()>> {
     let send = |_| {
-        let (mail, bell) = (Arc::clone(mail), Arc::clone(bell));
+        let (mail, wakeup) = (Arc::clone(mail), Arc::clone(wakeup));
         thread::spawn(move || {
             mail.fetch_add(1, Ordering::Relaxed);
-            bell.wake();
+            wakeup.wake();
         })
     };
     (0..WRITERS).map(send).collect()
 }
 
 #[test]
-fn a_sleeper_hears_of_every_message() {
+fn a_sleeper_is_woken_for_every_message() {
     for drains_first in [false, true] {
         bounded(move || {
-            let (mail, bell) = (Arc::new(AtomicUsize::new(0)), Arc::new(Bell::new()));
-            let writers = writers(&mail, &bell);
+            let (mail, wakeup) = (Arc::new(AtomicUsize::new(0)), Arc::new(DriverWaker::new()));
+            let writers = writers(&mail, &wakeup);
             if drains_first {
-                bell.drain();
+                wakeup.drain();
             }
             while mail.load(Ordering::Relaxed) < WRITERS {
-                bell.sleep();
+                wakeup.sleep();
             }
             writers.into_iter().for_each(|writer| writer.join().unwrap());
         });
@@ -43,26 +43,26 @@ fn a_sleeper_hears_of_every_message() {
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn control_lowered_before_the_bell_is_silent() {
+fn control_lowered_before_the_eventfd_is_drained() {
     bounded(|| {
         // std's Arc: the deadlock is a panic in here, and loom's own must not be dropped while that unwinds.
         let mail = std::sync::Arc::new(AtomicUsize::new(0));
-        let bell = std::sync::Arc::new((Signal::new(), Bed::new()));
+        let wakeup = std::sync::Arc::new((Signal::new(), EventFd::new()));
         let send = |_| {
-            let (mail, bell) = (mail.clone(), bell.clone());
+            let (mail, wakeup) = (mail.clone(), wakeup.clone());
             thread::spawn(move || {
                 mail.fetch_add(1, Ordering::Relaxed);
-                if bell.0.raise() {
-                    bell.1.notify();
+                if wakeup.0.raise() {
+                    wakeup.1.notify();
                 }
             })
         };
         let writers: Vec<_> = (0..WRITERS).map(send).collect();
-        bell.0.lower();
-        bell.1.silence();
+        wakeup.0.lower();
+        wakeup.1.clear();
         while mail.load(Ordering::Relaxed) < WRITERS {
-            bell.1.wait();
-            bell.0.lower();
+            wakeup.1.wait();
+            wakeup.0.lower();
         }
         writers.into_iter().for_each(|writer| writer.join().unwrap());
     });

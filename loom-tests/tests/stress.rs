@@ -13,32 +13,32 @@ const SHARDS: usize = 4;
 /// Miri is slow, so it sends fewer.
 const MESSAGES: u64 = if cfg!(miri) { 40 } else { 20_000 };
 
-/// A longer sleep than this is a lost wake-up: somebody always has something to send.
+/// A longer sleep than this is a lost wake-up: some shard always has something to send.
 const SLEEP_MAX: Duration = Duration::from_secs(20);
 
 /// Models an eventfd: a notification sent before a wait makes that wait return immediately.
 #[derive(Default)]
-struct Bed {
+struct EventFd {
     woken: Mutex<bool>,
-    alarm: Condvar,
+    condvar: Condvar,
 }
 
-impl Bed {
+impl EventFd {
     fn wake(&self) {
         *self.woken.lock().unwrap() = true;
-        self.alarm.notify_one();
+        self.condvar.notify_one();
     }
 
     fn sleep(&self) {
         let woken = self.woken.lock().unwrap();
-        let (mut woken, slept) = self.alarm.wait_timeout_while(woken, SLEEP_MAX, |woken| !*woken).unwrap();
+        let (mut woken, slept) = self.condvar.wait_timeout_while(woken, SLEEP_MAX, |woken| !*woken).unwrap();
         assert!(!slept.timed_out(), "a wake-up was lost");
         *woken = false;
     }
 }
 
 /// Sends MESSAGES numbers to every other shard, receives as many from each, and checks their order.
-fn shard(mut endpoint: Endpoint<u64>, beds: &[Arc<Bed>]) -> (Endpoint<u64>, usize) {
+fn shard(mut endpoint: Endpoint<u64>, eventfds: &[Arc<EventFd>]) -> (Endpoint<u64>, usize) {
     let me = usize::from(endpoint.me().0);
     let mut expected = [0; SHARDS];
     expected[me] = MESSAGES;
@@ -55,7 +55,7 @@ fn shard(mut endpoint: Endpoint<u64>, beds: &[Arc<Bed>]) -> (Endpoint<u64>, usiz
                 sent += 1;
             }
         }
-        endpoint.flush(|shard| beds[usize::from(shard.0)].wake());
+        endpoint.flush(|shard| eventfds[usize::from(shard.0)].wake());
         if sent == MESSAGES && endpoint.pending_total() == 0 && expected == [MESSAGES; SHARDS] {
             return (endpoint, sleeps);
         }
@@ -63,18 +63,18 @@ fn shard(mut endpoint: Endpoint<u64>, beds: &[Arc<Bed>]) -> (Endpoint<u64>, usiz
             && let Some(_asleep) = endpoint.park()
         {
             sleeps += 1;
-            beds[me].sleep();
+            eventfds[me].sleep();
         }
     }
 }
 
 fn stress(slots: usize) -> usize {
-    let beds: Vec<Arc<Bed>> = (0..SHARDS).map(|_| Arc::default()).collect();
+    let eventfds: Vec<Arc<EventFd>> = (0..SHARDS).map(|_| Arc::default()).collect();
     let threads: Vec<_> = mesh_with_slots(SHARDS, slots)
         .into_iter()
         .map(|endpoint| {
-            let beds = beds.clone();
-            std::thread::spawn(move || shard(endpoint, &beds))
+            let eventfds = eventfds.clone();
+            std::thread::spawn(move || shard(endpoint, &eventfds))
         })
         .collect();
     // Keep the endpoints until all threads finish, because a dropped endpoint rejects messages.
@@ -84,7 +84,7 @@ fn stress(slots: usize) -> usize {
 
 #[test]
 fn every_message_arrives_in_order_through_tiny_rings() {
-    assert!(stress(1) > 0, "nobody ever slept, so nothing was woken");
+    assert!(stress(1) > 0, "no shard ever slept, so no wake-up was tested");
 }
 
 #[test]

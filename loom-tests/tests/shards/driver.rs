@@ -3,7 +3,7 @@
 
 use engine::io::{Caps, Driver, ListenerId, Op, OpCompletion, Token, Waker};
 use engine::time::{Mono, Wall};
-use loom_tests::Bell;
+use loom_tests::DriverWaker;
 use shuttle::sync::mpsc::{Receiver, Sender, channel};
 use shuttle::thread::{self, JoinHandle};
 use std::io;
@@ -13,14 +13,14 @@ use std::sync::Arc;
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ReapOrder {
     /// As in the real drivers: a reply that arrives after the signal is cleared raises it again.
-    BellFirst,
+    SignalFirst,
     /// Incorrect: the signal of a reply that arrives between the two steps is lost.
     RepliesFirst,
 }
 
 /// A driver that runs operations on a helper thread.
 pub(super) struct HelperDriver {
-    bell: Arc<Bell>,
+    wakeup: Arc<DriverWaker>,
     peers: Vec<Arc<dyn Waker>>,
     jobs: Option<Sender<(Token, Op)>>,
     replies: Receiver<(Token, Op)>,
@@ -32,11 +32,11 @@ pub(super) struct HelperDriver {
 }
 
 impl HelperDriver {
-    /// A driver woken by `bell`.
-    pub(super) fn new(bell: Arc<Bell>, order: ReapOrder) -> HelperDriver {
+    /// A driver woken by `wakeup`.
+    pub(super) fn new(wakeup: Arc<DriverWaker>, order: ReapOrder) -> HelperDriver {
         let (jobs, inbox) = channel();
         let (outbox, replies) = channel();
-        let waker = Arc::clone(&bell);
+        let waker = Arc::clone(&wakeup);
         let helper = thread::spawn(move || {
             for job in inbox {
                 if outbox.send(job).is_err() {
@@ -46,7 +46,16 @@ impl HelperDriver {
             }
         });
         let (jobs, helper) = (Some(jobs), Some(helper));
-        HelperDriver { bell, peers: Vec::new(), jobs, replies, helper, ready: Vec::new(), order, caps: Caps::default() }
+        HelperDriver {
+            wakeup,
+            peers: Vec::new(),
+            jobs,
+            replies,
+            helper,
+            ready: Vec::new(),
+            order,
+            caps: Caps::default(),
+        }
     }
 
     fn take_replies(&mut self) {
@@ -69,12 +78,12 @@ impl Driver for HelperDriver {
     }
 
     fn reap(&mut self, out: &mut Vec<OpCompletion>) -> usize {
-        if self.order == ReapOrder::BellFirst {
-            self.bell.drain();
+        if self.order == ReapOrder::SignalFirst {
+            self.wakeup.drain();
             self.take_replies();
         } else {
             self.take_replies();
-            self.bell.drain();
+            self.wakeup.drain();
         }
         let count = self.ready.len();
         out.append(&mut self.ready);
@@ -83,7 +92,7 @@ impl Driver for HelperDriver {
 
     fn park(&mut self, _: Option<Mono>) {
         if self.ready.is_empty() {
-            self.bell.sleep();
+            self.wakeup.sleep();
         }
     }
 
@@ -104,7 +113,7 @@ impl Driver for HelperDriver {
     }
 
     fn waker(&self) -> Arc<dyn Waker> {
-        Arc::<Bell>::clone(&self.bell)
+        Arc::<DriverWaker>::clone(&self.wakeup)
     }
 
     fn set_peers(&mut self, peers: Vec<Arc<dyn Waker>>) {

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_is_any_characters() {
+    fn a_star_matches_any_characters() {
         for (pattern, text, expect) in [
             ("a-0/*.log", "a-0/00.log", true),
             ("a-0/*.log", "a-0/00.log.tmp", false),
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_strikes_its_kind_and_path_as_often_as_it_says() {
+    fn a_rule_fires_for_its_operation_and_path_up_to_its_count() {
         let rules = Rules::default();
         let id = rules.add(OpKind::Write, "a/*", Fault::Fails(5), Some(1));
         assert!(rules.strike(OpKind::Read, Path::new("a/x")).fault.is_none());
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delay_and_another_fault_go_together() {
+    fn a_delay_combines_with_another_fault() {
         let rules = Rules::default();
         rules.add(OpKind::Sync, "*", Fault::Fails(5), None);
         let stuck = rules.add(OpKind::Sync, "*", Fault::Stuck, None);

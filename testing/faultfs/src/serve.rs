@@ -315,16 +315,16 @@ impl fuser::Filesystem for Served {
         _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
-        let answer = move |core: &Core, result: io::Result<()>| match result.and_then(|()| core.attr(ino.0)) {
+        let respond = move |core: &Core, result: io::Result<()>| match result.and_then(|()| core.attr(ino.0)) {
             Ok(attr) => reply.attr(&TTL, &attr),
             Err(error) => reply.error(error.into()),
         };
         match changes.size {
             Some(len) => self.run(OpKind::SetLen, &self.path(ino), move |core, strike| {
-                answer(core, core.set_len(ino.0, len, strike));
+                respond(core, core.set_len(ino.0, len, strike));
             }),
             // Changes of mode, owner and times are ignored.
-            None => answer(&self.0, Ok(())),
+            None => respond(&self.0, Ok(())),
         }
     }
 

@@ -1,5 +1,5 @@
-//! Which number the kernel knows a name by, and the files that were opened. Numbers are never used twice, so nothing that
-//! the kernel still remembers of a removed file can mean a later one; its `forget` is ignored.
+//! Maps paths to inode numbers, and tracks the files that were opened. Numbers are never reused, so the kernel's stale
+//! references to a removed file cannot reach a later one, and its `forget` is ignored.
 
 use crate::file::{Backed, Room};
 use std::collections::HashMap;
@@ -8,12 +8,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The folder that is mounted.
+/// The inode number of the mounted directory.
 pub(crate) const ROOT: u64 = 1;
 
 /// Names and open files of one file system; paths are relative to its root.
 pub(crate) struct Tree {
-    /// By number, from [`ROOT`] on.
+    /// Indexed by inode number, from [`ROOT`] on.
     paths: Vec<PathBuf>,
     numbers: HashMap<PathBuf, u64>,
     files: HashMap<u64, Arc<Backed>>,
@@ -27,7 +27,7 @@ impl Tree {
         Tree { paths, numbers, files: HashMap::new(), handles: HashMap::new() }
     }
 
-    /// The number of a name that exists.
+    /// The inode number of an existing path.
     pub(crate) fn number(&mut self, path: &Path) -> u64 {
         if let Some(number) = self.numbers.get(path) {
             return *number;
@@ -38,7 +38,7 @@ impl Tree {
         number
     }
 
-    /// The last path of a number; stays after the name was removed.
+    /// An inode's last path, which is kept after it is unlinked.
     pub(crate) fn path(&self, number: u64) -> PathBuf {
         self.paths[(number - ROOT) as usize].clone()
     }
@@ -64,7 +64,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Counts a handle less. The file stays open for its memory of what is not durable, until its name goes too.
+    /// Releases a handle. The file stays open until it is also unlinked, because it tracks unsynced data.
     pub(crate) fn let_go(&mut self, number: u64) {
         let left = self.handles.remove(&number).unwrap_or_default().saturating_sub(1);
         if left > 0 {
@@ -74,7 +74,7 @@ impl Tree {
         }
     }
 
-    /// A name is gone.
+    /// Records that a path was unlinked.
     pub(crate) fn removed(&mut self, path: &Path) {
         if let Some(number) = self.numbers.remove(path)
             && !self.handles.contains_key(&number)
@@ -83,7 +83,7 @@ impl Tree {
         }
     }
 
-    /// A name, and everything below it, is another one now.
+    /// Records the rename of a path and everything below it.
     pub(crate) fn renamed(&mut self, from: &Path, to: &Path) {
         self.removed(to);
         let below: Vec<PathBuf> = self.numbers.keys().filter(|path| path.starts_with(from)).cloned().collect();
@@ -98,7 +98,7 @@ impl Tree {
     }
 }
 
-/// Gives back the space of a file that is about to lose its name.
+/// Frees the space of a file that is about to be unlinked.
 pub(crate) fn free_space_of(path: &Path, room: &Room) {
     if let Ok(metadata) = std::fs::symlink_metadata(path)
         && metadata.is_file()
@@ -112,16 +112,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_renamed_folder_takes_its_names_along() {
+    fn a_renamed_directory_keeps_its_inode_numbers() {
         let mut tree = Tree::new();
-        let (folder, file) = (tree.number(Path::new("a")), tree.number(Path::new("a/x")));
+        let (dir, file) = (tree.number(Path::new("a")), tree.number(Path::new("a/x")));
         tree.renamed(Path::new("a"), Path::new("b"));
-        assert_eq!((tree.number(Path::new("b")), tree.number(Path::new("b/x"))), (folder, file));
-        assert_ne!(tree.number(Path::new("a")), folder);
+        assert_eq!((tree.number(Path::new("b")), tree.number(Path::new("b/x"))), (dir, file));
+        assert_ne!(tree.number(Path::new("a")), dir);
     }
 
     #[test]
-    fn a_new_file_of_an_old_name_has_another_number() {
+    fn a_recreated_file_gets_a_new_inode_number() {
         let mut tree = Tree::new();
         let old = tree.number(Path::new("x"));
         tree.removed(Path::new("x"));

@@ -14,21 +14,21 @@ use std::time::{Duration, Instant};
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
-/// Fields go in order: unmounted before the folder goes.
+/// Fields drop in order, so the file system is unmounted before its directory is removed.
 struct Rig {
     disk: FaultFs,
-    _folder: tempfile::TempDir,
+    _temp_dir: tempfile::TempDir,
 }
 
 fn rig() -> Option<Rig> {
     if !skips::require(skips::Need::Fuse) {
         return None;
     }
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let backing = folder.path().join("backing");
+    let temp_dir = tempfile::tempdir().expect("a temporary directory");
+    let backing = temp_dir.path().join("backing");
     fs::create_dir(&backing).expect("new");
-    let disk = FaultFs::mount(&backing, &folder.path().join("mounted")).expect("FUSE is available");
-    Some(Rig { disk, _folder: folder })
+    let disk = FaultFs::mount(&backing, &temp_dir.path().join("mounted")).expect("FUSE is available");
+    Some(Rig { disk, _temp_dir: temp_dir })
 }
 
 impl Rig {
@@ -57,7 +57,7 @@ fn without_rules_it_is_an_ordinary_file_system() {
     assert_eq!(rig.read("a"), b"\0\0\0hel");
     fs::create_dir_all(root.join("d/e")).expect("new");
     fs::rename(root.join("a"), root.join("d/e/b")).expect("it is there");
-    fs::rename(root.join("d"), root.join("x")).expect("a folder with what is in it");
+    fs::rename(root.join("d"), root.join("x")).expect("a directory with its contents");
     assert_eq!(rig.read("x/e/b"), b"\0\0\0hel");
     file.write_all_at(b"J", 3).expect("the handle is the same file");
     assert_eq!(rig.read("x/e/b"), b"\0\0\0Jel");
@@ -68,15 +68,15 @@ fn without_rules_it_is_an_ordinary_file_system() {
     assert_eq!(&byte, b"J", "a removed file is read while it is open");
     assert_eq!(code(fs::remove_dir(root.join("x"))), 39, "ENOTEMPTY");
     fs::remove_dir(root.join("x/e")).expect("empty");
-    File::open(root.join("x")).and_then(|dir| dir.sync_all()).expect("a folder is synced");
+    File::open(root.join("x")).and_then(|dir| dir.sync_all()).expect("a directory is synced");
 }
 
 #[test]
-fn long_folders_are_listed_whole() {
+fn large_directories_are_listed_completely() {
     let Some(rig) = rig() else { return };
     (0..700).for_each(|i| drop(rig.new_file(&format!("file-with-a-long-name-{i:04}"))));
     let mut names: Vec<_> =
-        fs::read_dir(rig.disk.path()).expect("a folder").map(|e| e.expect("one").file_name()).collect();
+        fs::read_dir(rig.disk.path()).expect("a directory").map(|e| e.expect("one").file_name()).collect();
     names.sort();
     names.dedup();
     assert_eq!(names.len(), 700);
@@ -96,7 +96,7 @@ fn direct_writes_arrive() {
 }
 
 #[test]
-fn a_sync_that_fails_loses_what_it_covered_and_the_next_succeeds() {
+fn a_failed_sync_loses_its_data_and_the_next_succeeds() {
     let Some(rig) = rig() else { return };
     let (file, other) = (rig.new_file("f"), rig.new_file("g"));
     file.write_all_at(b"old", 0).and_then(|()| file.sync_data()).expect("no rule yet");
@@ -110,7 +110,7 @@ fn a_sync_that_fails_loses_what_it_covered_and_the_next_succeeds() {
 }
 
 #[test]
-fn a_power_cut_takes_what_no_sync_covered_or_a_lying_one() {
+fn a_power_cut_loses_unsynced_and_falsely_synced_data() {
     let Some(rig) = rig() else { return };
     let file = rig.new_file("f");
     file.write_all_at(b"durable", 0).and_then(|()| file.sync_data()).expect("no rule yet");
@@ -119,7 +119,7 @@ fn a_power_cut_takes_what_no_sync_covered_or_a_lying_one() {
     file.set_len(2).expect("shorter");
     file.write_all_at(b"!", 9).expect("longer");
     assert_eq!(rig.read("f"), b"DU\0\0\0\0\0\0\0!");
-    rig.disk.cut_power().expect("the folder underneath works");
+    rig.disk.cut_power().expect("the backing directory works");
     assert_eq!(rig.read("f"), b"durable");
 }
 
@@ -139,7 +139,7 @@ fn writes_fail_whole_or_torn_or_are_short() {
 }
 
 #[test]
-fn reads_fail_or_lie() {
+fn reads_fail_or_return_corrupt_data() {
     let Some(rig) = rig() else { return };
     rig.new_file("f").write_all_at(b"abc", 0).expect("no rule yet");
     let rule = rig.disk.inject(OpKind::Read, "f", Fault::Fails(EIO));
@@ -152,7 +152,7 @@ fn reads_fail_or_lie() {
 }
 
 #[test]
-fn there_is_as_much_room_as_the_test_says() {
+fn free_space_is_limited_as_configured() {
     let Some(rig) = rig() else { return };
     let (file, ballast) = (rig.new_file("f"), rig.new_file("ballast"));
     ballast.set_len(4096).expect("no limit yet");
@@ -165,7 +165,7 @@ fn there_is_as_much_room_as_the_test_says() {
 }
 
 #[test]
-fn what_is_stuck_holds_up_nothing_else() {
+fn a_stuck_operation_blocks_no_other() {
     let Some(rig) = rig() else { return };
     let (file, other) = (rig.new_file("f"), rig.new_file("g"));
     let rule = rig.disk.inject(OpKind::Sync, "f", Fault::Stuck);
@@ -178,7 +178,7 @@ fn what_is_stuck_holds_up_nothing_else() {
 }
 
 #[test]
-fn what_is_slow_works_later() {
+fn a_slow_operation_completes_later() {
     let Some(rig) = rig() else { return };
     let file = rig.new_file("f");
     rig.disk.inject(OpKind::Write, "f", Fault::Slow(Duration::from_millis(100)));

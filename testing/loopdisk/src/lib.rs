@@ -36,12 +36,12 @@ pub enum FileSystem {
 #[derive(Debug, thiserror::Error)]
 pub enum DiskError {
     /// An external command failed.
-    #[error("{command}: {said}")]
+    #[error("{command}: {stderr}")]
     Command {
         /// Its command line.
         command: String,
         /// Its error output, or why it could not run.
-        said: String,
+        stderr: String,
     },
     /// An operation on a file or directory failed.
     #[error("{path}: {error}")]
@@ -86,25 +86,25 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates and mounts an empty disk. Its image and mount point are in `folder`.
-    pub fn make(folder: &Path, file_system: FileSystem) -> Result<Disk, DiskError> {
-        Disk::make_sized(folder, file_system, IMAGE_BYTES)
+    /// Creates and mounts an empty disk. Its image and mount point are in `dir`.
+    pub fn make(dir: &Path, file_system: FileSystem) -> Result<Disk, DiskError> {
+        Disk::make_sized(dir, file_system, IMAGE_BYTES)
     }
 
     /// Like [`Disk::make`], with the given size.
-    pub fn make_sized(folder: &Path, file_system: FileSystem, size_bytes: u64) -> Result<Disk, DiskError> {
+    pub fn make_sized(dir: &Path, file_system: FileSystem, size_bytes: u64) -> Result<Disk, DiskError> {
         static SERIAL: AtomicU32 = AtomicU32::new(0);
         let name = format!("{NAME}{}-{}", std::process::id(), SERIAL.fetch_add(1, Ordering::Relaxed));
-        Disk::make_named(folder, &name, file_system, size_bytes)
+        Disk::make_named(dir, &name, file_system, size_bytes)
     }
 
-    fn make_named(folder: &Path, name: &str, file_system: FileSystem, size_bytes: u64) -> Result<Disk, DiskError> {
+    fn make_named(dir: &Path, name: &str, file_system: FileSystem, size_bytes: u64) -> Result<Disk, DiskError> {
         // Mounts are listed by their canonical paths.
-        let folder = folder.canonicalize().map_err(|error| DiskError::File { path: folder.to_owned(), error })?;
-        let (image, mount) = (folder.join(format!("{name}.img")), folder.join(name));
+        let dir = dir.canonicalize().map_err(|error| DiskError::File { path: dir.to_owned(), error })?;
+        let (image, mount) = (dir.join(format!("{name}.img")), dir.join(name));
         let disk = Disk { file_system, image, mount };
-        let made = File::create_new(&disk.image).and_then(|file| file.set_len(size_bytes));
-        made.map_err(|error| DiskError::File { path: disk.image.clone(), error })?;
+        let created = File::create_new(&disk.image).and_then(|file| file.set_len(size_bytes));
+        created.map_err(|error| DiskError::File { path: disk.image.clone(), error })?;
         fs::create_dir(&disk.mount).map_err(|error| DiskError::File { path: disk.mount.clone(), error })?;
         let (program, quiet): (_, &[&str]) = match file_system {
             FileSystem::Ext4 => ("mkfs.ext4", &["-q", "-F", "-m", "0"]),
@@ -149,21 +149,21 @@ impl Drop for Disk {
     }
 }
 
-/// Removes the disks and log directories in `folder` whose creating process has exited. Nothing else is touched.
-pub fn remove_leftovers(folder: &Path) -> Result<(), DiskError> {
+/// Removes the disks and log directories in `dir` whose creating process has exited. Nothing else is touched.
+pub fn remove_leftovers(dir: &Path) -> Result<(), DiskError> {
     let failed = |path: &Path, error| DiskError::File { path: path.to_owned(), error };
     let entries: Vec<PathBuf> =
-        fs::read_dir(folder).map_err(|error| failed(folder, error))?.flatten().map(|entry| entry.path()).collect();
+        fs::read_dir(dir).map_err(|error| failed(dir, error))?.flatten().map(|entry| entry.path()).collect();
     let (images, others): (Vec<_>, Vec<_>) = entries
         .into_iter()
         .filter(|path| is_orphan(path))
         .partition(|path| path.extension().is_some_and(|extension| extension == "img"));
     for image in images {
-        eprintln!("rigs: removing {}, which a run left that was cut short", image.display());
+        eprintln!("rigs: removing {}, left by an interrupted run", image.display());
         remove(&image, &image.with_extension(""))?;
     }
     for data in others.iter().filter(|path| path.is_dir() && !is_mounted(path)) {
-        eprintln!("rigs: removing {}, which a run left that was cut short", data.display());
+        eprintln!("rigs: removing {}, left by an interrupted run", data.display());
         fs::remove_dir_all(data).map_err(|error| failed(data, error))?;
     }
     Ok(())
@@ -172,8 +172,8 @@ pub fn remove_leftovers(folder: &Path) -> Result<(), DiskError> {
 /// Whether `path` was created by a rig whose process has exited.
 fn is_orphan(path: &Path) -> bool {
     let name = path.file_stem().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let maker = name.strip_prefix(NAME).and_then(|rest| rest.split('-').next()?.parse::<u32>().ok());
-    maker.is_some_and(|pid| !Path::new(&format!("/proc/{pid}")).exists())
+    let creator = name.strip_prefix(NAME).and_then(|rest| rest.split('-').next()?.parse::<u32>().ok());
+    creator.is_some_and(|pid| !Path::new(&format!("/proc/{pid}")).exists())
 }
 
 fn remove(image: &Path, mount: &Path) -> Result<(), DiskError> {
@@ -209,9 +209,9 @@ fn detach(image: &Path) -> Result<(), DiskError> {
     if !image.exists() {
         return Ok(());
     }
-    let mut ask = Command::new("losetup");
-    ask.args(["--noheadings", "--output", "NAME", "--associated"]).arg(image);
-    let text = ask.output().map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
+    let mut list = Command::new("losetup");
+    list.args(["--noheadings", "--output", "NAME", "--associated"]).arg(image);
+    let text = list.output().map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
     text.split_whitespace().try_for_each(|device| run(Command::new("losetup").args(["--detach", device])))
 }
 
@@ -224,12 +224,12 @@ fn is_mounted(mount: &Path) -> bool {
 }
 
 fn run(command: &mut Command) -> Result<(), DiskError> {
-    let said = match command.output() {
+    let stderr = match command.output() {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         Err(error) => error.to_string(),
     };
-    Err(DiskError::Command { command: format!("{command:?}"), said })
+    Err(DiskError::Command { command: format!("{command:?}"), stderr })
 }
 
 #[cfg(test)]
@@ -237,32 +237,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_crashed_run_left_goes_and_nothing_else() {
+    fn only_the_leftovers_of_a_crashed_run_are_removed() {
         if !skips::require(skips::Need::LoopExt4) {
             return;
         }
-        let folder = tempfile::TempDir::with_prefix("with space").expect("a temporary folder");
+        let dir = tempfile::TempDir::with_prefix("with space").expect("a temporary directory");
         // Linux gives out no process id above 2^22.
-        let left = Disk::make_named(folder.path(), &format!("{NAME}4194305-0"), FileSystem::Ext4, IMAGE_BYTES)
-            .expect("a disk");
+        let left =
+            Disk::make_named(dir.path(), &format!("{NAME}4194305-0"), FileSystem::Ext4, IMAGE_BYTES).expect("a disk");
         let point = left.path().to_owned();
         std::mem::forget(left);
-        let mine = Disk::make(folder.path(), FileSystem::Ext4).expect("another");
-        fs::create_dir(folder.path().join(format!("{NAME}4194305-x"))).expect("a data folder");
-        fs::write(folder.path().join("other.img"), "not ours").expect("a file");
+        let mine = Disk::make(dir.path(), FileSystem::Ext4).expect("another");
+        fs::create_dir(dir.path().join(format!("{NAME}4194305-x"))).expect("a log directory");
+        fs::write(dir.path().join("other.img"), "not ours").expect("a file");
         assert!(is_mounted(&point) && is_mounted(mine.path()));
-        remove_leftovers(folder.path()).expect("it works");
+        remove_leftovers(dir.path()).expect("it works");
         assert!(!is_mounted(&point) && is_mounted(mine.path()));
         drop(mine);
-        let names: Vec<_> =
-            fs::read_dir(folder.path()).expect("it is there").flatten().map(|e| e.file_name()).collect();
+        let names: Vec<_> = fs::read_dir(dir.path()).expect("it is there").flatten().map(|e| e.file_name()).collect();
         assert_eq!(names, ["other.img"]);
     }
 
     #[test]
-    fn only_names_of_ended_makers_are_orphans() {
+    fn only_names_of_exited_creators_are_orphans() {
         let mine = format!("/tmp/{NAME}{}-0.img", std::process::id());
-        assert!(!is_orphan(Path::new(&mine)), "its maker lives");
+        assert!(!is_orphan(Path::new(&mine)), "its creator is running");
         assert!(is_orphan(Path::new(&format!("/tmp/{NAME}4194305-3.img"))));
         for other in
             ["/tmp/data.img", "/tmp/ringlog-rigs-.img", "/tmp/ringlog-rigs-abc-1.img", "/tmp/my-ringlog-rigs-1-1.img"]

@@ -98,7 +98,7 @@ fn kernel_version() -> (u32, u32) {
     (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0))
 }
 
-/// The user id does not tell: root in a container lacks most capabilities.
+/// The user id is not enough: root in a container lacks most capabilities.
 fn has_capability(number: u32) -> bool {
     let status = read("/proc/self/status");
     let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("CapEff:")?.trim(), 16).ok());

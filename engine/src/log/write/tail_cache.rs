@@ -271,15 +271,15 @@ impl TailCache {
     /// Reads whole batches, starting with the one that contains `from` and ending at or below the offset `upto`. They
     /// total at most `max_bytes`, except that `at_least_one` admits a larger first batch.
     pub(crate) fn read(&self, from: i64, upto: i64, max_bytes: usize, at_least_one: bool) -> CacheRead {
-        let Some(first) = self.first_offset() else { return CacheRead::Miss };
-        if from < first {
-            return CacheRead::Miss;
-        }
-
-        let begin = self.chunks.partition_point(|chunk| chunk.end_offset <= from);
+        // Most reads begin in the newest chunk, and a search of the older ones would miss the CPU cache.
+        let begin = match self.chunks.back() {
+            Some(newest) if newest.base_offset <= from => self.chunks.len() - 1,
+            _ if self.first_offset().is_none_or(|first| from < first) => return CacheRead::Miss,
+            _ => self.chunks.partition_point(|chunk| chunk.end_offset <= from),
+        };
         let mut found = Vec::new();
         let mut bytes_left = max_bytes;
-        for chunk in self.chunks.iter().skip(begin) {
+        for chunk in self.chunks.range(begin..) {
             let bytes = chunk.used_bytes();
             let start = if found.is_empty() { chunk.position_of(&bytes, from) } else { Some(chunk.carried_len) };
             let Some(start) = start else { continue };

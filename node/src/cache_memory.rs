@@ -10,6 +10,7 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 const KEY: &str = "log.read.cache.max.bytes";
+const ON_WRITE_KEY: &str = "log.read.cache.on.write";
 
 /// By default the caches borrow at most `1 / MEMORY_DIVISOR` of the memory.
 const MEMORY_DIVISOR: u64 = 4;
@@ -23,12 +24,13 @@ const RELEASE_BYTES_MIN: usize = 32 << 20;
 /// How often the free memory is read while any is borrowed.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// What the limit depends on, besides the free memory.
+/// What the caches keep, and what their limit depends on besides the free memory.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CachePolicy {
     max_bytes: u64,
     /// What the shards' other buffers may take between two readings.
     reserved_bytes: u64,
+    caches_on_write: bool,
 }
 
 impl CachePolicy {
@@ -37,7 +39,8 @@ impl CachePolicy {
         // The setting was validated at startup. -1 selects the default.
         let configured = statics.get(KEY).and_then(|value| value.trim().parse().ok());
         let max_bytes = configured.unwrap_or(memory_bytes / MEMORY_DIVISOR).min(BYTES_MAX);
-        CachePolicy { max_bytes, reserved_bytes: buffer_bytes.min(memory_bytes / 2) }
+        let caches_on_write = statics.get(ON_WRITE_KEY).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        CachePolicy { max_bytes, reserved_bytes: buffer_bytes.min(memory_bytes / 2), caches_on_write }
     }
 
     /// Half of what would be free without the caches. The other half is left to other processes, which may be nodes
@@ -59,6 +62,9 @@ impl Waker for Unpark {
 pub(crate) fn lend(budget: Arc<CacheBudget>, policy: CachePolicy) -> io::Result<()> {
     if policy.max_bytes == 0 {
         return Ok(());
+    }
+    if policy.caches_on_write {
+        budget.cache_on_write();
     }
     let watch = move || {
         budget.wake_on_demand(Arc::new(Unpark(thread::current())));

@@ -78,3 +78,11 @@ def test_a_limit_of_zero_leaves_the_cache_its_own_share():
         fill(broker, "a")
         replay(broker, "a")
         assert 0 < cached_bytes(broker) <= OWN_BYTES
+
+
+@pytest.mark.parametrize("on_write", [False, True])
+def test_records_are_cached_before_their_first_replay_only_on_request(on_write):
+    with Watched({"log.read.cache.on.write": str(on_write).lower()}) as broker:
+        fill(broker, "a")
+        assert cached_bytes(broker) > OWN_BYTES if on_write else cached_bytes(broker) == 0
+        replay(broker, "a")

@@ -75,6 +75,16 @@ fn a_lagging_consumer_finds_what_left_the_tail_cache_after_its_last_fetch() {
 }
 
 #[test]
+fn with_cache_on_write_the_first_pass_reads_no_disk_and_an_idle_shard_still_returns_everything() {
+    let mut log = filled(64 << 20);
+    log.devices.cache_budget().cache_on_write();
+    (0..BATCHES).for_each(|_| log.rig.write(log.id, 1, BATCH));
+    assert_eq!(log.consume(BATCHES..2 * BATCHES), 0);
+    (0..4).for_each(|_| log.rig.pass(3000));
+    assert_eq!((log.borrowed_bytes(), log.rig.set().read_cache_bytes()), (0, 0));
+}
+
+#[test]
 fn the_cache_stays_within_its_limit_and_follows_it_down() {
     let mut log = filled(6 << 20);
     log.consume(0..BATCHES);

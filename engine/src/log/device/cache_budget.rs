@@ -3,7 +3,7 @@
 //! The engine does not know what is free. Its host sets the limit, and lowers it when memory gets short.
 
 use crate::io::Waker;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// The memory that all shards together may borrow for their read caches. The limit starts at zero.
@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 pub struct CacheBudget {
     limit_bytes: AtomicUsize,
     borrowed_bytes: AtomicUsize,
+    caches_on_write: AtomicBool,
     host: OnceLock<Arc<dyn Waker>>,
 }
 
@@ -18,6 +19,11 @@ impl CacheBudget {
     /// Sets the limit. Shards return any excess within a second.
     pub fn set_limit(&self, bytes: usize) {
         self.limit_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Makes the caches keep all newly written batches, and not only those of logs with a lagging consumer.
+    pub fn cache_on_write(&self) {
+        self.caches_on_write.store(true, Ordering::Relaxed);
     }
 
     /// What the shards have borrowed.
@@ -33,6 +39,10 @@ impl CacheBudget {
 
     pub(crate) fn limit_bytes(&self) -> usize {
         self.limit_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn caches_on_write(&self) -> bool {
+        self.caches_on_write.load(Ordering::Relaxed)
     }
 
     pub(crate) fn try_borrow(&self, bytes: usize) -> bool {

@@ -11,7 +11,7 @@ use std::time::Duration;
 ///
 /// Mapping new memory takes 0.1 s per GB on most hosts. It takes up to 4 s on a virtual machine that returns its free
 /// pages to the hypervisor, and the whole shard waits. There, the cache does not grow while producers are active, or
-/// while several consumers share the reads.
+/// while several consumers share the reads, unless the operator has chosen to [cache on write](CacheBudget::cache_on_write).
 pub(crate) struct Growth {
     budget: Arc<CacheBudget>,
     borrowed_bytes: usize,
@@ -53,7 +53,11 @@ impl Growth {
     }
 
     pub(crate) fn is_paused(&self, now: Mono) -> bool {
-        now < self.slow_until && now < self.contended_until
+        now < self.slow_until && now < self.contended_until && !self.caches_on_write()
+    }
+
+    pub(crate) fn caches_on_write(&self) -> bool {
+        self.budget.caches_on_write()
     }
 
     /// Borrows `bytes` to keep a buffer of `buffer_bytes`, and maps the buffer that takes its place in the pool.

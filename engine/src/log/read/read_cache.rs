@@ -163,10 +163,12 @@ impl ReadCache {
         self.loading_ahead_bytes -= ahead_bytes;
     }
 
-    /// Whether chunks of tail caches are worth inserting. In its own share alone, they would only displace the extents
-    /// that consumers are reading now.
-    pub(crate) fn takes_tail_chunks(&self, now: Mono) -> bool {
-        self.growth.limit_bytes() > 0 && !self.growth.is_paused(now)
+    /// Whether the chunks of a log's tail cache are worth inserting. In the cache's own share alone, they would only displace
+    /// the extents that consumers are reading now.
+    pub(crate) fn takes_tail_chunks(&self, has_lagging_consumer: bool, now: Mono) -> bool {
+        (has_lagging_consumer || self.growth.caches_on_write())
+            && self.growth.limit_bytes() > 0
+            && !self.growth.is_paused(now)
     }
 
     pub(crate) fn insert(&mut self, first_batch: Location, extent: Extent, usage: ExtentUse) {

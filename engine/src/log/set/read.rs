@@ -58,10 +58,11 @@ impl DiskReads {
         self.segments.extents.borrow_mut().shrink(now)
     }
 
-    /// Whether the chunks that leave the log's tail cache should move to the read cache: a consumer has read behind the
-    /// tail cache since shortly before the last append, so it will ask for them.
+    /// Whether the chunks that leave the log's tail cache should move to the read cache.
     pub(super) fn wants_chunks_of(&self, log: &Log, now: Mono) -> bool {
-        log.activity.last_used < log.activity.lagging_until && self.segments.extents.borrow().takes_tail_chunks(now)
+        // A consumer that has read behind the tail cache since shortly before the last append will fetch them.
+        let has_lagging_consumer = log.activity.last_used < log.activity.lagging_until;
+        self.segments.extents.borrow().takes_tail_chunks(has_lagging_consumer, now)
     }
 
     /// Moves a written chunk of the log's tail cache to the read cache. Its batches were verified when they arrived.

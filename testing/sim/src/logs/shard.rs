@@ -51,6 +51,9 @@ impl Shard {
         let devices = Devices::new(1, policy);
         let cache_choice = dirs.first().map_or(0, |dir| dir.incarnation % 3) as usize;
         devices.cache_budget().set_limit([0, 64 << 20, 128 << 10][cache_choice]);
+        if dirs.first().is_some_and(|dir| dir.incarnation % 5 == 4) {
+            devices.cache_budget().cache_on_write();
+        }
         let set = LogSet::sharing(&devices, io.clone(), limits, 0, dirs);
         set.allow_journaled_creation(journals_creations);
         Ok(Some((Shard { io, set: Some(set) }, logs.into_iter().map(Found::new).collect())))

@@ -77,6 +77,10 @@ pub(super) const KEYS: &[BrokerKey] = &[
         "Ringlog only: the most free memory that the node borrows to cache records for lagging consumers; -1 is a \
          quarter of the memory.",
     ),
+    boolean("log.read.cache.on.write", Some("false"), Any, Fixed).used(
+        "Ringlog only: whether that memory also caches all new records for a minute, so that their first replay does \
+         not read the disk.",
+    ),
     long("log.retention.bytes", Some("-1"), Any, Cluster)
         .used("Size of a partition above which its oldest segments are deleted, for topics without a retention.bytes."),
     long("log.retention.check.interval.ms", Some("300000"), Min(1), Fixed).used("Interval between retention checks."),

@@ -152,6 +152,10 @@ pub(crate) const EMPTY_FETCHES_MAX: u8 = 3;
 /// later, and their last fetch times are older, by at most this plus `replica.fetch.wait.max.ms`.
 pub(crate) const PARKED_MS_MAX: u64 = 100;
 
+/// An in-sync follower lists its progress in a pipelined fetch at most this often, in milliseconds. The leader needs it only to
+/// find the partitions that have become idle, and if an acknowledgement has failed.
+pub(crate) const POSITION_REFRESH_MS: u64 = PARKED_MS_MAX;
+
 /// Shortest interval between two heartbeats for a follower's idle partitions, in milliseconds. Its lag is overstated by at most this.
 pub(crate) const SESSION_HEARTBEAT_MS: u64 = 50;
 

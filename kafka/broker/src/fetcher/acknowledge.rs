@@ -1,11 +1,11 @@
-//! Reports durable offsets to Ringlog leaders, ahead of the pipelined fetches that repeat them.
+//! Reports durable offsets to Ringlog leaders, ahead of the fetches that repeat them.
 //!
 //! | Way | Messages | When |
 //! |---|---|---|
 //! | One-way, on the fetcher's connection | None of its own: it shares a packet with the next fetch | In an ISR above min ISR, if the responses are small and the connection is ready |
 //! | A fetch for no records, on another connection | A request and a response | Otherwise, and with a leader of release 0.4 or earlier |
 //!
-//! Neither is resent. A one-way acknowledgement is lost only with its connection, and the next fetch has the same offsets.
+//! Neither is resent: after a failure, the next fetch lists the same offsets. A one-way acknowledgement is lost only with its connection.
 //!
 //! The reasons for an ordinary fetch:
 //!
@@ -115,8 +115,10 @@ impl<S: Storage> FetchRound<'_, '_, S> {
         }
     }
 
-    fn positions_of(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Positions {
-        keys.filter_map(|key| Some((key, self.partitions.next_fetch(&key, self.timer)?))).collect()
+    fn positions_of(&mut self, keys: impl ExactSizeIterator<Item = PartitionKey>) -> Positions {
+        let mut positions = Positions::with_capacity(keys.len());
+        positions.extend(keys.filter_map(|key| Some((key, self.partitions.next_fetch(&key, self.timer)?))));
+        positions
     }
 
     fn request_for(&self, positions: &Positions) -> FetchRequest<'static> {

@@ -165,6 +165,7 @@ impl Fetchers {
         if let Some(fetcher) = old.and_then(|old| self.by_key.get_mut(&old)) {
             fetcher.partitions.remove(&key);
             fetcher.positions_to_refresh.remove(&key);
+            fetcher.refresh_due_ms = 0;
             if changes_queue && !fetcher.partitions.is_empty() {
                 fetcher.session.remove_pipelined(key);
             } else {
@@ -176,6 +177,7 @@ impl Fetchers {
         self.by_partition.insert(key, new);
         let fetcher = self.by_key.entry(new).or_default();
         fetcher.positions_to_refresh.insert(key);
+        fetcher.refresh_due_ms = 0;
         let old_epoch = fetcher.partitions.insert(key, epoch);
         if changes_queue {
             fetcher.take_over_partition(key);

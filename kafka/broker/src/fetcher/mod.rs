@@ -136,7 +136,11 @@ impl Fetchers {
             },
             FetchCall::DurableAck { leader, positions } => {
                 self.durable_acks.handle_completion(leader);
-                response::handle_durable_ack(partitions, &positions, outcome);
+                match outcome.read(FetchResponse::decode) {
+                    Ok(response) => response::handle_durable_ack(partitions, &positions, &response),
+                    // The next fetches must list the durable offsets instead.
+                    Err(_) => self.by_key.values_mut().for_each(|fetcher| fetcher.refresh_due_ms = 0),
+                }
             }
             FetchCall::LogStartOffsets(positions) => {
                 response::handle_start_offsets(cx.image, &positions, outcome, |key, position, start| {

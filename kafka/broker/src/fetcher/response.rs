@@ -68,6 +68,9 @@ impl Fetchers {
                 fetcher.positions_to_refresh.insert(key);
                 fetcher.session.force_full_fetch();
                 fetcher.stop_pipelining();
+            } else if partitions.log_end(&key) != fetcher.session.next_offset(&key) {
+                // The replica has not appended all records, so the next fetch must not just continue.
+                fetcher.refresh_due_ms = 0;
             }
 
             let Some(position) = sent_position else { continue };
@@ -118,10 +121,9 @@ impl Fetchers {
 pub(super) fn handle_durable_ack(
     partitions: &mut Partitions<impl Storage>,
     positions: &Positions,
-    outcome: &Outcome<impl Chunk>,
+    response: &FetchResponse<'_>,
 ) {
-    let response = outcome.read(FetchResponse::decode).unwrap_or_default();
-    for (key, data) in partition_data(&response) {
+    for (key, data) in partition_data(response) {
         if let Some(sent) = find_position(positions, &key) {
             // The leader has compared the logs only up to that fetch offset.
             partitions.apply_leader_offsets(

@@ -12,7 +12,7 @@ use crate::cluster::health::DirHealth;
 use crate::cluster::links::Channel;
 use crate::connections::sender::OBSERVER;
 use crate::io::Timer;
-use crate::limits::KAFKA_LONG_POLL_AFTER_MS;
+use crate::limits::{KAFKA_LONG_POLL_AFTER_MS, POSITION_REFRESH_MS};
 use crate::partition::Partitions;
 use crate::replication::throttle::Throttle;
 use crate::replication::wan::{Queue, Scheduler};
@@ -76,7 +76,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
 
     /// Fetches from a Ringlog leader, with pipelining, and acknowledges newly durable records.
     pub(super) fn fetch_from_ringlog(&mut self, key: FetcherKey, fetcher: &mut Fetcher, acks: &mut DurableAcks) {
-        let (_, channel) = key;
+        let (leader, channel) = key;
         let plan = self.local_plan(Source::Ringlog, channel);
         if self.is_ready_to_start(channel, fetcher) {
             // The leader reads this fetch at once, so its durable offsets are the acknowledgement.
@@ -87,7 +87,17 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         // fetch shares the packet of a one-way acknowledgement. The pipeline is then still full after the next response, and
         // needs no packet until those records are acknowledged in turn.
         let plan = if self.acknowledge(key, fetcher, acks) { plan.with_spare_fetch() } else { plan };
-        if fetcher.can_pipeline(plan.in_flight_max) {
+
+        // The leader has the progress of an in-sync replica from its own responses and from the acknowledgements.
+        let may_omit_positions = self.timer.now_ms < fetcher.refresh_due_ms
+            && matches!(channel, Channel::InSync(_))
+            && self.cx.image.takes_one_way_acks(leader);
+        if may_omit_positions {
+            while fetcher.can_pipeline(plan.in_flight_max) {
+                let request = fetcher.session.build_continuation();
+                self.send_fetch(key, fetcher, &plan, plan.wait_ms_max as i32, request);
+            }
+        } else if fetcher.can_pipeline(plan.in_flight_max) {
             self.send_fetches(key, fetcher, &plan);
         }
         self.interrupt_if_outdated(channel, fetcher, &plan);
@@ -145,7 +155,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         // fetcher.
         let may_abandon = plan.source == Source::Kafka && fetcher.pipeline != Pipeline::Interrupted;
         fetcher.abandon_from_ms = may_abandon.then_some(now_ms + KAFKA_LONG_POLL_AFTER_MS);
-        fetcher.awaiting_response_since_ms.get_or_insert(now_ms);
+        fetcher.refresh_due_ms = if backoff_end_ms == u64::MAX { now_ms + POSITION_REFRESH_MS } else { 0 };
 
         // If a position has changed, the fetches in flight are outdated, and delay the new ones.
         let is_current = is_first || fetcher.session.expects_desired_positions();
@@ -154,7 +164,8 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         // The fetch must return by the time that a partition which is backing off can be fetched again.
         let max_wait_ms = plan.wait_ms_max.min(backoff_end_ms - now_ms) as i32;
         while !fetcher.session.has_fetch_in_flight() || fetcher.can_pipeline(plan.in_flight_max) {
-            self.send_fetch(key, fetcher, plan, max_wait_ms);
+            let request = fetcher.session.build_request();
+            self.send_fetch(key, fetcher, plan, max_wait_ms, request);
         }
     }
 
@@ -178,19 +189,19 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         (may_send, backoffs.wake_ms)
     }
 
-    /// Sends the next request of the fetcher's session.
+    /// Completes and sends the next request of the fetcher's session.
     fn send_fetch(
         &mut self,
         key @ (_, channel): FetcherKey,
         fetcher: &mut Fetcher,
         plan: &FetchPlan,
         max_wait_ms: i32,
+        request: FetchRequest<'static>,
     ) {
         let replica_state = match plan.source {
             Source::Kafka | Source::Ringlog => self.this_replica.clone(),
             Source::Region(_) => ReplicaState { replica_id: OBSERVER, replica_epoch: -1 },
         };
-        let request = fetcher.session.build_request();
         let request = FetchRequest {
             replica_state,
             max_wait_ms,
@@ -201,6 +212,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         };
 
         let sent_ms = self.timer.now_ms;
+        fetcher.awaiting_response_since_ms.get_or_insert(sent_ms);
         let purpose = FetchCall::Fetch { fetcher: key, sent_ms };
         self.cx.links.call(&fetcher.leader_address, channel, fetch_call(request), purpose, sent_ms + plan.timeout_ms);
     }

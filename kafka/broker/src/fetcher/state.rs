@@ -7,7 +7,8 @@ use crate::replication::session::FetchSessionHandler;
 use crate::{PartitionKey, Storage};
 use protocol::messages::fetch::FetchPartition;
 use raft::Address;
-use std::collections::{BTreeMap, BTreeSet};
+use rustc_hash::FxHashMap;
+use std::collections::BTreeSet;
 
 /// Whether the fetches in flight still request what the fetcher needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,9 +36,11 @@ pub(super) enum AssignedEpoch {
 pub(super) struct Fetcher {
     pub(super) leader_address: Address,
     pub(super) leader_broker_epoch: BrokerEpoch,
-    pub(super) partitions: BTreeMap<PartitionKey, AssignedEpoch>,
+    pub(super) partitions: FxHashMap<PartitionKey, AssignedEpoch>,
     /// The partitions whose position in `session` may be outdated.
     pub(super) positions_to_refresh: BTreeSet<PartitionKey>,
+    /// From when a pipelined fetch lists the positions again. Until then they have only advanced with the responses.
+    pub(super) refresh_due_ms: u64,
     pub(super) session: FetchSessionHandler,
     pub(super) pipeline: Pipeline,
     /// The last backoff after a failed fetch; 0 after a successful one.

@@ -70,7 +70,7 @@ pub(crate) use produce::overtaking_error;
 pub use producers::{kafka_snapshot, snapshot, transactions};
 pub use stats::ReplicaState;
 
-use crate::io::{Now, ShardId};
+use crate::io::{Now, Offset, ShardId};
 use crate::limits::BLOCKED_APPEND_RETRY_MS;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::replication::throttle::Throttle;
@@ -324,6 +324,10 @@ impl<S: Storage> Partitions<S> {
 
     pub(crate) fn leader_epoch(&self, key: &PartitionKey) -> Option<i32> {
         self.table.get(key).map(|partition| partition.metadata.leader_epoch().0)
+    }
+
+    pub(crate) fn log_end(&self, key: &PartitionKey) -> Option<Offset> {
+        self.table.get(key).map(|partition| partition.offsets.log_end())
     }
 
     /// The high watermark; 0 for a partition that is not open.

@@ -10,7 +10,7 @@ use protocol::batch::iter_batches;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, PartitionData};
 use protocol::{ErrorCode, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use rustc_hash::FxHashMap;
 
 /// The fetch positions of one request, sorted by partition.
 pub(crate) type Positions = Vec<(PartitionKey, FetchPartition)>;
@@ -35,9 +35,17 @@ struct Entry {
     added_at_seq: u64,
     /// A response had data for the partition after it was removed, and before a request told the leader so.
     has_missed_response: bool,
+    /// It is in `FetchSessionHandler::dirty`.
+    is_dirty: bool,
 }
 
 impl Entry {
+    fn mark_dirty(&mut self, key: PartitionKey, dirty: &mut Vec<PartitionKey>) {
+        if !std::mem::replace(&mut self.is_dirty, true) {
+            dirty.push(key);
+        }
+    }
+
     fn expects_desired_position(&self) -> bool {
         self.added_at_seq == UNSENT
             || self.desired.as_ref().map(offset_and_epochs) == self.expected.as_ref().map(offset_and_epochs)
@@ -47,6 +55,7 @@ impl Entry {
 /// One fetch session with one leader.
 ///
 /// Calling order: [`set_position`](Self::set_position) for the partitions that changed, then [`build_request`](Self::build_request).
+/// [`build_continuation`](Self::build_continuation) needs no positions.
 /// Requests end in the order in which they were built, each with [`handle_failure`](Self::handle_failure), or with
 /// [`handle_response`](Self::handle_response) followed by [`advance`](Self::advance) for each partition in the response.
 #[derive(Debug, Default)]
@@ -55,9 +64,9 @@ pub(crate) struct FetchSessionHandler {
     id: i32,
     /// The session epoch of the next request; 0 makes it a full fetch.
     epoch: i32,
-    entries: BTreeMap<PartitionKey, Entry>,
+    entries: FxHashMap<PartitionKey, Entry>,
     /// Invariant: includes every entry whose three positions differ. An incremental fetch visits only these.
-    dirty: BTreeSet<PartitionKey>,
+    dirty: Vec<PartitionKey>,
     /// The number of entries with a desired position.
     desired_count: usize,
     /// A request has failed, so the responses to those pipelined behind it are ignored.
@@ -85,11 +94,11 @@ impl FetchSessionHandler {
         self.desired_count =
             self.desired_count + usize::from(position.is_some()) - usize::from(entry.desired.is_some());
         entry.desired = position;
+        entry.mark_dirty(key, &mut self.dirty);
         // The partition returns while it is still in the leader's session, where the missed offsets count as sent.
         if std::mem::take(&mut entry.has_missed_response) {
             self.force_full_fetch();
         }
-        self.dirty.insert(key);
     }
 
     /// Lets the next request add the partition even if it is pipelined, so that the pipeline need not drain first.
@@ -97,7 +106,7 @@ impl FetchSessionHandler {
         let entry = self.entries.entry(key).or_default();
         assert!(entry.sent.is_none(), "{key:?} is still in the leader's session");
         (entry.added_at_seq, self.last_added_at_seq) = (UNSENT, UNSENT);
-        self.dirty.insert(key);
+        entry.mark_dirty(key, &mut self.dirty);
     }
 
     /// Lets the next request remove the partition even if it is pipelined. The partition's responses in flight are ignored.
@@ -164,7 +173,8 @@ impl FetchSessionHandler {
         self.last_added_at_seq = self.last_added_at_seq.min(sequence);
 
         let (mut listed, mut forgotten) = (Positions::new(), Vec::new());
-        for key in std::mem::take(&mut self.dirty) {
+        self.dirty.sort_unstable();
+        for key in self.dirty.drain(..) {
             let Some(entry) = self.entries.get_mut(&key) else { unreachable!("{key:?} is dirty without an entry") };
             match &entry.desired {
                 _ if self.is_full_fetch || entry.desired == entry.sent => {}
@@ -172,6 +182,7 @@ impl FetchSessionHandler {
                 None => forgotten.push((key, key.index)),
             }
             entry.sent.clone_from(&entry.desired);
+            entry.is_dirty = false;
 
             // A pipelined request is read from where the previous response ends, except for a partition that it adds.
             if !is_pipelined || entry.added_at_seq == UNSENT {
@@ -186,6 +197,7 @@ impl FetchSessionHandler {
 
         if self.is_full_fetch {
             listed.extend(self.entries.iter().filter_map(|(key, entry)| Some((*key, entry.desired.clone()?))));
+            listed.sort_unstable_by_key(|(key, _)| *key);
             self.full_fetch_count += 1;
             listed.rotate_left(self.full_fetch_count.checked_rem(self.desired_count).unwrap_or(0));
         } else {
@@ -201,6 +213,15 @@ impl FetchSessionHandler {
             forgotten_topics_data: by_topic(forgotten, forgotten_topic),
             ..FetchRequest::default()
         }
+    }
+
+    /// Builds a pipelined request that lists no partition, so that the leader keeps the positions that it has.
+    pub(crate) fn build_continuation(&mut self) -> FetchRequest<'static> {
+        assert!(self.in_flight > 0 && self.epoch != 0 && !self.has_failed, "only an intact pipeline continues");
+        let session_epoch = self.epoch;
+        self.in_flight += 1;
+        (self.epoch, self.is_full_fetch) = (session_epoch.checked_add(1).unwrap_or(1), false);
+        FetchRequest { session_id: self.id, session_epoch, continues: true, ..FetchRequest::default() }
     }
 
     /// The oldest request has succeeded, with this session id in its response.
@@ -219,9 +240,9 @@ impl FetchSessionHandler {
         let entry =
             self.entries.get_mut(key).filter(|entry| !self.has_failed && entry.added_at_seq <= self.ended_count)?;
         entry.has_missed_response |= entry.desired.is_none();
-        let expected = entry.expected.as_mut().filter(|expected| expected.fetch_offset != INVALID_OFFSET)?;
-        self.dirty.insert(*key);
-        let sent_position = expected.clone();
+        let sent_position = entry.expected.clone().filter(|expected| expected.fetch_offset != INVALID_OFFSET)?;
+        entry.mark_dirty(*key, &mut self.dirty);
+        let expected = entry.expected.as_mut()?;
 
         if has_error_or_divergence(data) {
             expected.fetch_offset = INVALID_OFFSET;

@@ -50,6 +50,7 @@ pub const MARKS: &[&str] = &[
     "leader: a fetch continued the one before it",
     "leader: a follower acknowledged without a response",
     "leader: a busy partition was parked",
+    "leader: a parked partition's records joined a fetch",
     "follower: a log restarted at the leader's log start",
     "follower: a log was too old to resume from",
     "follower: a damaged replica was re-replicated",

@@ -94,12 +94,6 @@ impl FetchSender {
                 Err(ErrorCode::NotLeaderOrFollower)
             }
             FetchSender::Replica { id, broker_epoch } => Ok(FetchClient::Follower(ReplicaFetch {
-                id,
-                broker_epoch,
-                partition_epoch: position.partition_epoch.0,
-                durable_offset: position.durable_offset.0,
-                log_start: position.log_start_offset.0,
-                high_watermark: position.high_watermark.0,
                 may_join: image.is_usable(state, id) && [-1, image.broker_epoch(id)].contains(&broker_epoch),
                 // A repair fetch gets a batch even over the replication quota, so counting it would only starve the
                 // throttled followers.
@@ -107,6 +101,7 @@ impl FetchSender {
                     && !state.isr.contains(&id)
                     && (topic.settings.leader_throttled_replicas.has(index, this_broker)
                         || image.is_throttled_by_balancer(state, id)),
+                ..position.replica_fetch(id, broker_epoch)
             })),
         }
     }

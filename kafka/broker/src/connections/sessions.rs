@@ -8,6 +8,7 @@ mod eviction;
 mod fair;
 mod idle;
 mod ids;
+mod parked;
 mod partition;
 mod session;
 #[cfg(test)]
@@ -137,10 +138,10 @@ impl Sessions {
     }
 
     /// Makes a follower's parked partitions active if its next fetch has to read them. A request with another session epoch will be
-    /// rejected, and must leave the watches to the fetch that is delayed.
+    /// rejected, and must leave them to the fetch that is delayed.
     pub(crate) fn unpark(&mut self, id: i32, epoch: i32, is_pipelined: bool, now_ms: u64) {
         if let Some(session) = self.by_id.get_mut(&id).filter(|session| session.epoch == epoch) {
-            session.unpark(is_pipelined, now_ms, &mut self.outbox);
+            session.unpark_if_due(is_pipelined, now_ms);
         }
     }
 
@@ -191,7 +192,7 @@ impl Sessions {
         if let FetchSender::Replica { .. } = requester.sender {
             session.idle.heartbeat(now_ms, &mut self.outbox);
         }
-        (session.requester, session.delayed_fetch) = (Some(requester), None);
+        (session.requester, session.current_fetch) = (Some(requester), None);
         session.epoch = next_epoch(epoch);
         session.last_used_ms = now_ms;
         Ok(self.by_id.get_mut(&id))
@@ -242,7 +243,7 @@ impl Sessions {
         let session = self.by_id.get_mut(&id)?;
         let (partition, _) = session.idle.remove(watch, &mut self.outbox)?;
         let (position, sent) = session.activate(partition.clone())?;
-        Some((session.delayed_fetch?, IdlePartition { partition, position, sent, is_parked: false }))
+        Some((session.current_fetch?, IdlePartition { partition, position, sent, is_parked: false }))
     }
 
     /// Makes the next fetch of every session authorize and read all of its partitions.
@@ -255,7 +256,7 @@ impl Sessions {
         let mut session = self.by_id.remove(&id)?;
         // Watches, request ids and memory charges are valid only on this shard.
         session.activate_all(&mut self.outbox);
-        (session.delayed_fetch, session.charge) = (None, Charge::default());
+        (session.current_fetch, session.charge) = (None, Charge::default());
         Some(session)
     }
 

@@ -7,6 +7,7 @@
 //! `kafka/broker/tests/api/idle_replicas.rs` requires the same amount of work for 3,264 and 100,000 partitions.
 
 use super::PartitionKey;
+use super::fetch::parked::ParkedFetch;
 use super::replica::Partition;
 use super::request::{FetchParams, ReplyTo};
 use crate::limits::CROSS_CHECK_PARTITIONS_MAX;
@@ -88,6 +89,12 @@ impl<C> PartitionTable<C> {
         if let Some(entry) = self.entries.get_mut(key) {
             entry.partition.purgatory.remove_delayed_fetch(reply_to);
         }
+    }
+
+    /// Nor does a parked one. Returns the fetch that it replaces.
+    pub(super) fn add_parked_fetch(&mut self, key: &PartitionKey, fetch: ParkedFetch) -> Option<ParkedFetch> {
+        *self.visits.get_mut() += 1;
+        self.entries.get_mut(key)?.partition.purgatory.add_parked_fetch(fetch)
     }
 
     /// Notifies only the replica check. Call [`PartitionTable::announce`] too if the partition may need a fetcher or a checkpoint entry.

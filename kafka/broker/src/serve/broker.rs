@@ -399,8 +399,10 @@ impl<S: Storage> Broker<S> {
 
         // Follower fetches complete last, so that they include everything that this input has appended.
         self.drive_idle_fetches();
+        self.drive_parked_fetches();
         while let Some(id) = self.pending_requests.pop_ready() {
             self.complete_request(id);
+            self.drive_parked_fetches();
         }
 
         while let Some((to, parts)) = self.outgoing_responses.pop_first() {

@@ -74,20 +74,17 @@ impl<S: Storage> Broker<S> {
     /// consecutive fetches, and parks those of a follower that are merely between records.
     pub(crate) fn watch_idle_partitions(&mut self, session_id: i32, conn: ConnId, fetch: &DelayedFetch) {
         for candidate in self.fetch_sessions.take_idle_candidates(session_id) {
+            if candidate.is_parked {
+                self.park_partition(session_id, conn, fetch, candidate);
+                continue;
+            }
             let Ok((location, idle_fetch)) = self.resolve_idle(conn, fetch, &candidate) else { continue };
 
             // A client that is behind may have got nothing because the response was full. Its watch would fire at once,
             // and it could lose its turn in the meantime.
-            let IdlePartition { partition, position, sent, is_parked } = candidate;
+            let IdlePartition { partition, position, sent, .. } = candidate;
             let (fetch_offset, durable_offset) = (position.fetch_offset.0, position.durable_offset.0);
             let is_at_end = match idle_fetch.params.client {
-                // Outside the ISR, it is a fetch that lets the follower join. A parked partition of another shard would join a
-                // fetch two messages later than an active one responds, which splits a wide Produce over two responses.
-                FetchClient::Follower(follower) if is_parked => {
-                    location.0 == self.shard
-                        && fetch_offset >= sent.high_watermark
-                        && self.image.partition(location.1).is_some_and(|state| state.isr.contains(&follower.id))
-                }
                 FetchClient::Follower(_) => durable_offset >= sent.high_watermark.max(fetch_offset),
                 _ if idle_fetch.params.read_committed => fetch_offset >= sent.last_stable_offset,
                 _ => fetch_offset >= sent.high_watermark,
@@ -110,11 +107,20 @@ impl<S: Storage> Broker<S> {
 
     /// Reactivates the partitions, and adds each to its session's delayed fetch if there is one.
     fn handle_fired_watches(&mut self, fired: Vec<(i32, WatchId)>) {
+        let woken = fired.into_iter().filter_map(|(id, watch)| self.fetch_sessions.handle_fired_watch(id, watch));
+        let woken = Vec::from_iter(woken);
+        self.join_delayed_fetches(woken);
+    }
+
+    /// Adds partitions that have just become active to the fetches with these request ids, if those are delayed.
+    pub(super) fn join_delayed_fetches(&mut self, partitions: impl IntoIterator<Item = (u64, IdlePartition)>) {
         let (mut joins, mut failures) = (BTreeMap::<ShardId, Vec<_>>::new(), Vec::new());
-        for (session_id, watch) in fired {
-            let Some((request_id, woken)) = self.fetch_sessions.handle_fired_watch(session_id, watch) else { continue };
+        for (request_id, woken) in partitions {
             let Some(request) = self.pending_requests.get(request_id) else { continue };
             let RequestKind::Fetch(fetch) = &request.kind else { unreachable!("request ids are not reused") };
+            if !fetch.may_be_delayed() {
+                continue;
+            }
             marks::reached!("broker: an idle partition joined a waiting fetch");
 
             let reply_to = ReplyTo { shard: self.shard, request_id, slot: request.slots.len() as u32 };
@@ -141,7 +147,7 @@ impl<S: Storage> Broker<S> {
     }
 
     /// Authorizes and locates one partition of a session, and builds what `fetch` would request from it.
-    fn resolve_idle(
+    pub(super) fn resolve_idle(
         &self,
         conn: ConnId,
         fetch: &DelayedFetch,
@@ -154,10 +160,7 @@ impl<S: Storage> Broker<S> {
 
         let params = fetch.partition_params(&self.image, &topic, *index, &idle.position)?;
         let partition_epoch = topic.partition(*index).map_or(-1, |state| state.partition_epoch);
-        Ok((
-            self.locate(&topic, *index)?,
-            IdleFetch { params, sent: idle.sent, partition_epoch, is_parked: idle.is_parked },
-        ))
+        Ok((self.locate(&topic, *index)?, IdleFetch { params, sent: idle.sent, partition_epoch }))
     }
 
     fn send_idle(&mut self, to: ShardId, body: Body) {

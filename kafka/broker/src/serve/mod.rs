@@ -40,6 +40,7 @@ pub(crate) mod log_dirs;
 mod lost_coordinator;
 mod memory_usage;
 mod metrics;
+mod parked_fetches;
 mod partitions;
 pub(crate) mod pending_produces;
 pub(crate) mod pending_requests;

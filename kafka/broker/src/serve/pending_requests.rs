@@ -14,7 +14,9 @@ use crate::connections::sessions::{FetchPosition, SentOffsets, TopicPartition};
 use crate::io::{ConnId, Origin, ShardId};
 use crate::metadata::TopicImage;
 use crate::partition::PartitionKey;
-use crate::partition::request::{FetchParams, PartitionRequest, PartitionResponse, ReplyTo, RoutedRequest};
+use crate::partition::request::{
+    FetchParams, FetchResult, PartitionRequest, PartitionResponse, ReplyTo, RoutedRequest,
+};
 use crate::request::Header;
 use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
@@ -83,6 +85,25 @@ impl<C> PendingRequest<C> {
             let partitions = topic.partitions.iter().zip(&mut slots).map(|(index, slot)| encode(*index, slot));
             (&*topic.name, partitions.collect())
         })
+    }
+
+    /// Adds a partition to a fetch that has begun.
+    fn push_fetch_slot(
+        &mut self,
+        (partition, position): (TopicPartition, FetchPosition),
+        result: FetchResult<C>,
+    ) -> &mut api::k01_fetch::DelayedFetch {
+        let RequestKind::Fetch(fetch) = &mut self.kind else { unreachable!("request ids are not reused") };
+        match self.topics.last_mut().filter(|last| partition.0.is(&last.name, last.id)) {
+            Some(last) => last.partitions.push(partition.1),
+            None => {
+                let (name, id) = partition.0.name_and_id();
+                self.topics.push(RequestedTopic { name, id, partitions: SmallVec::from([partition.1]) })
+            }
+        }
+        self.slots.push(Some(PartitionResponse::Fetch(result)));
+        fetch.fetch_partitions.push((partition, position));
+        fetch
     }
 }
 
@@ -221,19 +242,25 @@ impl<C: Chunk> PendingRequests<C> {
         owner: Option<ShardId>,
     ) {
         let Some(pending) = self.by_id.get_mut(&id) else { return };
-        let RequestKind::Fetch(fetch) = &mut pending.kind else { return };
-        let (name, topic_id) = partition.0.name_and_id();
-        match pending.topics.last_mut().filter(|last| last.id == topic_id && last.name == name) {
-            Some(last) => last.partitions.push(partition.1),
-            None => {
-                pending.topics.push(RequestedTopic { name, id: topic_id, partitions: SmallVec::from([partition.1]) })
-            }
-        }
-
-        pending.slots.push(Some(PartitionResponse::Fetch(sent.to_result())));
-        fetch.fetch_partitions.push((partition, position));
+        let fetch = pending.push_fetch_slot((partition, position), sent.to_result());
         if let Some(owner) = owner.filter(|owner| !fetch.delaying_shards.contains(owner)) {
             fetch.delaying_shards.push(owner);
+        }
+    }
+
+    /// Adds the records of a parked partition to a follower's fetch, which then completes. It reserves space for `more`.
+    pub(super) fn add_fetch_result(
+        &mut self,
+        id: u64,
+        partition: (TopicPartition, FetchPosition),
+        result: FetchResult<C>,
+        more: usize,
+    ) {
+        let Some(pending) = self.by_id.get_mut(&id) else { return };
+        pending.slots.reserve(1 + more);
+        pending.push_fetch_slot(partition, result).fetch_partitions.reserve(more);
+        if pending.missing == 0 {
+            self.check_complete(id);
         }
     }
 }

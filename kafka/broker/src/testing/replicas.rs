@@ -34,6 +34,8 @@ pub struct Replicas {
     pub message_count: u64,
     /// The packets between nodes so far: one for each response, and one for the requests that a link sends together.
     pub packet_count: u64,
+    /// The bytes of the requests between nodes so far.
+    pub request_bytes: u64,
     /// The one-way acknowledgements so far.
     pub one_way_ack_count: u64,
     /// The test's connections that a broker has closed.
@@ -95,6 +97,7 @@ impl Replicas {
             brokers,
             message_count: 0,
             packet_count: 0,
+            request_bytes: 0,
             one_way_ack_count: 0,
             closed: Vec::new(),
             shards: shards.into(),
@@ -231,6 +234,7 @@ impl Replicas {
                 }
                 Effect::Cluster(ClusterEffect::Send(link, mut frame)) => {
                     self.packet_count += u64::from(used_links.insert(link));
+                    self.request_bytes += frame.len() as u64;
                     self.send(self.links[&(index, link)], frame.split_off(FRAME_LENGTH_BYTES));
                 }
                 Effect::Cluster(ClusterEffect::Close(link)) => {

@@ -1,9 +1,11 @@
 //! A replicated record costs each follower two packets, and the leader no reads of the other busy partitions. If this
 //! breaks, `acks=all` spends its CPU on messages and reads that carry nothing.
 
+use crate::calls::encoded;
 use broker::testing::{Produced, Replicas, produce_frame, produced, records};
 use broker::{ConnId, PartitionKey};
 use protocol::Uuid;
+use protocol::messages::PartitionChangeRecord;
 
 const ID: Uuid = Uuid([3; 16]);
 const NODES: i32 = 3;
@@ -116,4 +118,57 @@ fn followers_get_the_high_watermarks_of_parked_partitions() {
         cluster.advance(60_000);
         produce_round(cluster, conn, 4, 10);
     }
+}
+
+/// Node 0 leads four partitions that end at offset 10, and both followers' sessions have parked them.
+fn with_parked_partitions(partitions: i32) -> (Replicas, ConnId) {
+    let mut cluster = at_rest(1, partitions);
+    let conn = cluster.connect(0);
+    (0..10).for_each(|offset| produce_round(&mut cluster, conn, 4, offset));
+    (cluster, conn)
+}
+
+#[test]
+fn a_record_of_a_parked_partition_takes_few_visits_and_no_position_in_a_fetch() {
+    let (cluster, conn) = &mut with_parked_partitions(300);
+    let before = (cluster.brokers[0].partition_visits(), cluster.request_bytes);
+    (10..35).for_each(|offset| produce_round(cluster, *conn, 4, offset));
+    let (visits, bytes) = (cluster.brokers[0].partition_visits() - before.0, cluster.request_bytes - before.1);
+    assert!(visits <= 100 * 1 && bytes <= 100 * 1, "100 records take {visits} visits, and {bytes} bytes of requests");
+}
+
+#[test]
+fn a_parked_partition_delivers_more_records_than_fit_one_fetch() {
+    let (cluster, conn) = &mut with_parked_partitions(4 * NODES);
+    let large = produce_frame(9, -1, &[("t", ID, 0, &records(1_700_000_000_000, &[&"a".repeat(600_000)]))]);
+    (0..8).for_each(|_| cluster.send(*conn, large.clone()));
+    cluster.advance(0);
+    assert!(replicas(cluster, 0).iter().map(|(end, _)| *end).eq([18; 3]));
+    assert_eq!(replicas(cluster, 0)[0].1, 18);
+}
+
+#[test]
+fn the_followers_of_a_parked_partition_get_changes_at_once() {
+    let (cluster, conn) = &mut with_parked_partitions(4 * NODES);
+    cluster.ask(*conn, encoded(2, &requests::delete_records("t", 0, 7)));
+    let states = cluster.brokers.iter().filter_map(|it| it.replica_state(&PartitionKey { topic: ID, index: 0 }));
+    assert!(states.map(|it| it.offsets.start).eq([7; 3]));
+
+    produce_round(cluster, *conn, 4, 10);
+    cluster.change(&[PartitionChangeRecord { topic_id: ID, partition_id: 0, leader: 1, ..Default::default() }.into()]);
+    let to_new_leader = cluster.connect(1);
+    produce(cluster, to_new_leader, 0, 11);
+    produce(cluster, *conn, NODES, 11);
+}
+
+/// The rig fails if the leader proposes to shrink the ISR.
+#[test]
+fn a_partition_that_gets_no_more_records_beside_busy_ones_stays_in_sync() {
+    let (cluster, conn) = &mut with_parked_partitions(4 * NODES);
+    for offset in 10..1000 {
+        produce_round(cluster, *conn, 2, offset);
+        cluster.advance(40);
+    }
+    assert_eq!(replicas(cluster, 3 * NODES), [(10, 10); 3]);
+    produce(cluster, *conn, 3 * NODES, 10);
 }

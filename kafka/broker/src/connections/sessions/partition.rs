@@ -4,6 +4,7 @@ use super::SentOffsets;
 use crate::access::Access;
 use crate::io::{LeaderEpoch, Offset, PartitionEpoch};
 use crate::metadata::TopicImage;
+use crate::partition::request::ReplicaFetch;
 use crate::replication::session::OffsetAndEpoch;
 use protocol::messages::fetch::FetchPartition;
 use protocol::{ErrorCode, Uuid};
@@ -22,6 +23,14 @@ impl TopicRef {
         match self {
             TopicRef::Name(name) => access.topic(name),
             TopicRef::Id(id) => access.topic_by_id(*id),
+        }
+    }
+
+    /// Whether [`TopicRef::name_and_id`] would return these.
+    pub(crate) fn is(&self, name: &str, id: Uuid) -> bool {
+        match self {
+            TopicRef::Name(own) => **own == *name,
+            TopicRef::Id(own) => *own == id,
         }
     }
 
@@ -71,6 +80,20 @@ impl FetchPosition {
             durable_offset: Offset(durable_offset),
             log_start_offset: Offset(request.log_start_offset),
             high_watermark: Offset(request.high_watermark),
+        }
+    }
+
+    /// The position as a follower's fetch that neither lets it join the ISR nor is throttled.
+    pub(crate) fn replica_fetch(&self, id: i32, broker_epoch: i64) -> ReplicaFetch {
+        ReplicaFetch {
+            id,
+            broker_epoch,
+            partition_epoch: self.partition_epoch.0,
+            durable_offset: self.durable_offset.0,
+            log_start: self.log_start_offset.0,
+            high_watermark: self.high_watermark.0,
+            may_join: false,
+            is_throttled: false,
         }
     }
 

@@ -1,19 +1,11 @@
 //! One fetch session: its partitions, what the client was last sent for each, and which of them the next fetch reads.
 //!
-//! A partition is *active* or *idle*. Every fetch reads the active ones. A partition becomes idle after several responses have omitted it,
-//! and active again when it changes or the client lists it with a new position.
-//!
-//! A busy partition never becomes idle, although most of a follower's pipelined fetches find no records for it. Those fetches skip it
-//! as *parked*: it has a watch like an idle partition, but one that ignores the high watermark and the follower's progress. The follower
-//! acknowledges separately while it pipelines, and the rest can wait until [`Session::unpark`].
-//!
-//! A parked partition is read again when it gets records, an error, a new log start offset or epoch, or a change of
-//! tiering. Its high watermark and last fetch time wait for the first fetch after 100 ms, or one that is not pipelined.
-//! A heartbeat does not count for it, because its records may not be durable on the follower yet. Only partitions on
-//! the session's own shard are parked, so that one response has all records of a Produce.
+//! A partition is *active*, *idle* or [*parked*](super::parked). Every fetch reads the active ones. A partition becomes idle after several
+//! responses have omitted it, and active again when it changes or the client lists it with a new position.
 
 use super::fair::FairQueue;
 use super::idle::{IdlePartitions, Outbox};
+use super::parked::{self, ParkedPartitions};
 use super::{
     FetchOutcome, FetchPosition, INITIAL_EPOCH, IdlePartition, Requester, SentOffsets, TopicPartition, TopicRef,
     next_epoch,
@@ -25,11 +17,11 @@ use crate::memory::Charge;
 use crate::partition::PartitionKey;
 use crate::partition::fetch::idle::{IdleFetch, WatchId};
 use crate::replication::session::OffsetAndEpoch;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// One partition of a session, like Kafka's class of the same name.
 #[derive(Clone, Copy, Debug)]
-struct CachedPartition {
+pub(super) struct CachedPartition {
     position: FetchPosition,
     /// The offsets that the client has. `None` makes the next response include the partition.
     sent: Option<SentOffsets>,
@@ -37,30 +29,36 @@ struct CachedPartition {
     high_watermark: Offset,
     /// The end of the records sent to a follower since its last fetch that was not pipelined.
     records_end: Option<OffsetAndEpoch>,
-    /// The partition's key in `Session::active`. It keeps the key while it is idle.
+    /// The partition's key in `Session::active`. It keeps the key while it is idle or parked.
     read_order: u64,
     /// The number of consecutive responses that have omitted the partition.
     omitted_count: u8,
-    /// Set while the partition is idle or parked.
+    /// Set while the partition is idle.
     watch: Option<WatchId>,
     /// The partition became active after the current fetch had begun, so that fetch may complete without reading it.
     has_joined: bool,
 }
 
 impl CachedPartition {
-    /// An idle partition has no `records_end`.
-    fn is_parked(&self) -> bool {
-        self.watch.is_some() && self.records_end.is_some()
-    }
-
     /// The position that the follower will have once it has received all responses so far.
-    fn continued_position(&self) -> FetchPosition {
+    pub(super) fn continued_position(&self) -> FetchPosition {
         let mut position = self.position;
         if let Some(end) = self.records_end {
             (position.fetch_offset, position.last_fetched_epoch) = (end.offset, end.epoch);
         }
         position.high_watermark = position.high_watermark.max(self.high_watermark);
         position
+    }
+
+    /// Records the offsets and records of a result. Returns whether an incremental response must include it.
+    fn record_outcome(&mut self, outcome: &FetchOutcome) -> bool {
+        let is_included = outcome.must_respond || outcome.has_records || self.sent != Some(outcome.offsets);
+        self.sent = (!outcome.must_respond).then_some(outcome.offsets);
+        self.high_watermark = Offset(outcome.offsets.high_watermark);
+        if outcome.has_records {
+            self.records_end = outcome.records_end;
+        }
+        is_included
     }
 }
 
@@ -75,9 +73,9 @@ pub(crate) struct Session {
     pub(super) last_used_ms: u64,
     /// The requester for which the idle partitions were authorized and evaluated; `None` if that has to be repeated.
     pub(super) requester: Option<Requester>,
-    /// The request id of the latest fetch, if that may still be delayed.
-    pub(crate) delayed_fetch: Option<u64>,
-    /// Invariant: each is either in `active` or in `idle`.
+    /// The request id of the latest fetch, which may have completed.
+    pub(crate) current_fetch: Option<u64>,
+    /// All but the parked partitions. Invariant: each is either in `active` or in `idle`.
     partitions: BTreeMap<TopicPartition, CachedPartition>,
     /// In the order of reading. A partition that returns records moves to the end, so that full responses do not starve the others.
     active: BTreeMap<u64, TopicPartition>,
@@ -85,8 +83,7 @@ pub(crate) struct Session {
     /// Overrides that order for an observer's session of high-traffic partitions.
     pub(crate) fair_queue: Option<Box<FairQueue>>,
     pub(crate) idle: IdlePartitions,
-    /// Includes every parked partition.
-    parked: BTreeSet<TopicPartition>,
+    pub(crate) parked: ParkedPartitions,
     /// From when a fetch reads the parked partitions again, in monotonic milliseconds.
     unpark_ms: u64,
     /// The current fetch is a follower's pipelined one.
@@ -106,13 +103,13 @@ impl Session {
             created_ms: now_ms,
             last_used_ms: now_ms,
             requester: None,
-            delayed_fetch: None,
+            current_fetch: None,
             partitions: BTreeMap::new(),
             active: BTreeMap::new(),
             next_read_order: 0,
             fair_queue: matches!(sender, FetchSender::Observer).then(Box::default),
             idle: IdlePartitions::new(id),
-            parked: BTreeSet::new(),
+            parked: ParkedPartitions::default(),
             unpark_ms: 0,
             may_park: false,
             idle_candidates: Vec::new(),
@@ -122,7 +119,12 @@ impl Session {
 
     /// The number of partitions.
     pub(super) fn len(&self) -> usize {
-        self.partitions.len()
+        self.partitions.len() + self.parked.len()
+    }
+
+    /// Whether there are partitions that a fetch does not read, but still waits for.
+    pub(crate) fn has_skipped_partitions(&self) -> bool {
+        self.active.len() < self.len()
     }
 
     /// The active partitions with their positions, in the order of reading. A pipelined fetch was sent before the previous responses
@@ -131,7 +133,7 @@ impl Session {
         assert_eq!(self.active.len() + self.idle.len(), self.partitions.len(), "a partition is either active or idle");
         let is_quiet_queue = self.requester.as_ref().is_some_and(|it| it.sender == FetchSender::QuietObserver);
         let is_follower = self.requester.as_ref().is_some_and(|it| matches!(it.sender, FetchSender::Replica { .. }));
-        self.may_park = is_pipelined && is_follower;
+        self.may_park = is_pipelined && is_follower && self.uses_topic_ids;
 
         let with_position = |partition: &TopicPartition| {
             let cached = self.partitions.get_mut(partition)?;
@@ -162,11 +164,16 @@ impl Session {
 
     /// Adds a partition that a request lists, or updates its position.
     pub(super) fn set_position(&mut self, partition: TopicPartition, position: FetchPosition, outbox: &mut Outbox) {
+        if let Some(parked) = self.parked.find(&partition) {
+            if position.differs_only_in_progress(&parked.cached.position) {
+                (parked.cached.position, parked.cached.omitted_count) = (position, 0);
+                return;
+            }
+            self.unpark(partition.clone());
+        }
+
         match self.partitions.get_mut(&partition) {
             Some(cached) if cached.position == position => {}
-            Some(cached) if cached.is_parked() && position.differs_only_in_progress(&cached.position) => {
-                (cached.position, cached.omitted_count) = (position, 0);
-            }
             Some(cached) => {
                 // The follower discards the responses in flight from another leader epoch.
                 cached.records_end.take_if(|_| position.current_leader_epoch != cached.position.current_leader_epoch);
@@ -207,13 +214,18 @@ impl Session {
 
     /// Records what a fetch has found for a partition. Returns whether an incremental response must include it.
     pub(super) fn record_outcome(&mut self, partition: &TopicPartition, outcome: FetchOutcome) -> bool {
-        let Some(cached) = self.partitions.get_mut(partition) else { return outcome.must_respond };
-        let is_included = outcome.must_respond || outcome.has_records || cached.sent != Some(outcome.offsets);
-        cached.sent = (!outcome.must_respond).then_some(outcome.offsets);
-        cached.high_watermark = Offset(outcome.offsets.high_watermark);
+        if let Some(parked) = self.parked.find(partition) {
+            if parked.is_caught_up_by(&outcome) {
+                (parked.cached.read_order, parked.cached.omitted_count) = (self.next_read_order, 0);
+                self.next_read_order += 1;
+                return parked.cached.record_outcome(&outcome);
+            }
+            self.unpark(partition.clone());
+        }
 
+        let Some(cached) = self.partitions.get_mut(partition) else { return outcome.must_respond };
+        let is_included = cached.record_outcome(&outcome);
         if outcome.has_records {
-            cached.records_end = outcome.records_end;
             self.active.remove(&cached.read_order);
             cached.read_order = self.next_read_order;
             self.next_read_order += 1;
@@ -245,7 +257,7 @@ impl Session {
         is_included
     }
 
-    /// Makes an active partition idle or parked.
+    /// Makes an active partition idle.
     pub(super) fn watch(
         &mut self,
         partition: TopicPartition,
@@ -255,27 +267,47 @@ impl Session {
     ) {
         let Some(cached) = self.partitions.get_mut(&partition) else { return };
         assert!(self.active.remove(&cached.read_order).is_some(), "{partition:?} is idle already");
-        if fetch.is_parked {
-            marks::reached!("leader: a busy partition was parked");
-            self.parked.insert(partition.clone());
-        } else {
-            cached.records_end = None;
-        }
+        cached.records_end = None;
         cached.watch = Some(self.idle.watch(partition, location, fetch, outbox));
     }
 
+    /// Parks an active partition. The caller has subscribed this session to it.
+    pub(crate) fn park(&mut self, partition: &TopicPartition) {
+        let Some(key) = parked::key_of(partition) else { unreachable!("{partition:?} was no candidate") };
+        let Some(cached) = self.partitions.remove(partition) else { return };
+        assert!(self.active.remove(&cached.read_order).is_some(), "{partition:?} is idle");
+        marks::reached!("leader: a busy partition was parked");
+        self.parked.insert(key, cached);
+    }
+
+    /// Makes a parked partition active.
+    pub(crate) fn unpark(&mut self, partition: TopicPartition) {
+        let Some(cached) = self.parked.remove(&partition) else { return };
+        self.active.insert(cached.read_order, partition.clone());
+        self.partitions.insert(partition, CachedPartition { has_joined: false, ..cached });
+    }
+
+    /// Makes a parked partition active, and returns it for a delayed fetch to join.
+    pub(crate) fn unpark_for_join(&mut self, partition: TopicPartition) -> Option<IdlePartition> {
+        self.unpark(partition.clone());
+        let cached = self.partitions.get_mut(&partition)?;
+        cached.has_joined = true;
+        Some(IdlePartition { partition, position: cached.continued_position(), sent: cached.sent?, is_parked: false })
+    }
+
     /// Makes the parked partitions active if the next fetch has to read them. One that is not pipelined must, because it does not
-    /// continue where their watches do, and its offsets are the follower's acknowledgement.
-    pub(super) fn unpark(&mut self, is_pipelined: bool, now_ms: u64, outbox: &mut Outbox) {
-        if is_pipelined && now_ms < self.unpark_ms {
-            return;
+    /// continue after the last response, and its offsets are the follower's acknowledgement.
+    pub(super) fn unpark_if_due(&mut self, is_pipelined: bool, now_ms: u64) {
+        if !is_pipelined || now_ms >= self.unpark_ms {
+            self.unpark_ms = now_ms + PARKED_MS_MAX;
+            self.unpark_all();
         }
-        self.unpark_ms = now_ms + PARKED_MS_MAX;
-        for partition in std::mem::take(&mut self.parked) {
-            if let Some(watch) = self.partitions.get(&partition).filter(|it| it.is_parked()).and_then(|it| it.watch) {
-                self.idle.unwatch(watch, outbox);
-                self.activate(partition);
-            }
+    }
+
+    fn unpark_all(&mut self) {
+        for (partition, cached) in self.parked.drain() {
+            self.active.insert(cached.read_order, partition.clone());
+            self.partitions.insert(partition, cached);
         }
     }
 
@@ -285,11 +317,11 @@ impl Session {
         assert!(cached.watch.take().is_some(), "{partition:?} is active already");
         self.active.insert(cached.read_order, partition);
         cached.has_joined = true;
-        let position = if cached.records_end.is_some() { cached.continued_position() } else { cached.position };
-        Some((position, cached.sent?))
+        Some((cached.position, cached.sent?))
     }
 
     pub(super) fn activate_all(&mut self, outbox: &mut Outbox) {
+        self.unpark_all();
         for partition in self.idle.unwatch_all(outbox) {
             self.activate(partition);
         }

@@ -3,7 +3,6 @@
 use super::*;
 use crate::io::{LeaderEpoch, Offset, PartitionEpoch};
 use crate::limits::{PARKED_MS_MAX, SESSION_EVICTION_MS};
-use crate::partition::request::{DownloadWait, FetchClient, FetchParams};
 use crate::replication::session::OffsetAndEpoch;
 
 const CONSUMER: FetchSender = FetchSender::LeaderOnlyConsumer;
@@ -69,47 +68,75 @@ fn a_pipelined_fetch_reads_from_the_end_of_the_previous_response() {
     assert_eq!([false, true].map(|pipelined| session.partitions_to_read(pipelined)[0].1.fetch_offset), [Offset(0); 2]);
 }
 
+const KEY: PartitionKey = PartitionKey { topic: Uuid([1; 16]), index: 0 };
+const BUSY: TopicPartition = (TopicRef::Id(KEY.topic), KEY.index);
+
+fn follower() -> Requester {
+    Requester { sender: FetchSender::Replica { id: 2, broker_epoch: 1 }, uses_topic_ids: true, ..requester() }
+}
+
+fn records_up_to(offset: i64) -> FetchOutcome {
+    let records_end = Some(OffsetAndEpoch { offset: Offset(offset), epoch: LeaderEpoch(2) });
+    FetchOutcome { has_records: true, records_end, ..UNCHANGED }
+}
+
+/// A follower's session whose only partition is parked at offset 9. The next session epoch is 2.
+fn with_parked_partition() -> (Sessions, i32) {
+    let mut sessions = cache(1);
+    let id = sessions.open(&follower().sender, vec![(BUSY, START, records_up_to(9))], 0);
+    sessions.unpark(id, 1, true, 0);
+    sessions.update(id, 1, follower(), Vec::new(), &[], 0).unwrap().unwrap().partitions_to_read(true);
+    sessions.filter_response(id, 1, &[(BUSY, UNCHANGED)]).unwrap();
+
+    let IdlePartition { position, is_parked, .. } = sessions.take_idle_candidates(id).remove(0);
+    assert_eq!((position.fetch_offset, is_parked), (Offset(9), true));
+    sessions.get_mut(id).unwrap().park(&BUSY);
+    (sessions, id)
+}
+
 #[test]
 fn a_parked_partition_is_skipped_until_a_fetch_is_late_or_not_pipelined() {
-    let follower = || Requester { sender: FetchSender::Replica { id: 2, broker_epoch: 1 }, ..requester() };
-    let records_end = Some(OffsetAndEpoch { offset: Offset(9), epoch: LeaderEpoch(2) });
-    let records = FetchOutcome { has_records: true, records_end, ..UNCHANGED };
-
     for (is_pipelined, now_ms, listed, expected) in [
         (true, PARKED_MS_MAX - 1, FetchPosition { durable_offset: Offset(9), ..at(9) }, None),
         (true, PARKED_MS_MAX, START, Some(9)),
         (true, 0, FetchPosition { log_start_offset: Offset(1), ..START }, Some(9)),
         (false, 0, START, Some(0)),
     ] {
-        let sessions = &mut cache(1);
-        let id = sessions.open(&follower().sender, vec![(partition(0), START, records)], 0);
-        sessions.unpark(id, 1, true, 0);
-        sessions.update(id, 1, follower(), Vec::new(), &[], 0).unwrap().unwrap().partitions_to_read(true);
-        sessions.filter_response(id, 1, &[(partition(0), UNCHANGED)]).unwrap();
-
-        let IdlePartition { position, sent, is_parked, .. } = sessions.take_idle_candidates(id).remove(0);
-        assert_eq!((position.fetch_offset, is_parked), (Offset(9), true));
-        let params = FetchParams {
-            offset: 9,
-            bytes_max: 100,
-            shard_bytes_max: 100,
-            current_leader_epoch: -1,
-            last_fetched_epoch: 2,
-            bytes_min: 1,
-            min_one_batch: false,
-            read_committed: false,
-            client: FetchClient::LeaderOnlyConsumer,
-            download_wait: DownloadWait::Never,
-        };
-        let location = (ShardId(0), PartitionKey { topic: Uuid::ZERO, index: 0 });
-        sessions.watch(id, partition(0), location, IdleFetch { params, sent, partition_epoch: -1, is_parked });
-
+        let (mut sessions, id) = with_parked_partition();
         // A request with a stale session epoch unparks nothing.
         sessions.unpark(id, 1, false, now_ms);
         sessions.unpark(id, 2, is_pipelined, now_ms);
-        let session = sessions.update(id, 2, follower(), vec![(partition(0), listed)], &[], now_ms).unwrap().unwrap();
+        let session = sessions.update(id, 2, follower(), vec![(BUSY, listed)], &[], now_ms).unwrap().unwrap();
         assert_eq!(session.partitions_to_read(is_pipelined).first().map(|(_, it)| it.fetch_offset.0), expected);
     }
+}
+
+#[test]
+fn a_partition_stays_parked_only_if_the_response_has_all_its_records() {
+    let urgent = FetchOutcome { must_respond: true, ..records_up_to(12) };
+    // The result for a log that ends at 12, and the offset from which the next fetch reads by itself.
+    for (outcome, expected) in
+        [(records_up_to(12), None), (records_up_to(11), Some(11)), (UNCHANGED, Some(9)), (urgent, Some(12))]
+    {
+        let (mut sessions, id) = with_parked_partition();
+        let session = sessions.update(id, 2, follower(), Vec::new(), &[], 0).unwrap().unwrap();
+        session.parked.get_mut(&KEY).unwrap().record_read(Offset(12));
+        assert_eq!(session.parked.get_mut(&KEY).unwrap().next_position(), None, "a fetch reads it once");
+        assert_eq!(sessions.filter_response(id, 2, &[(BUSY, outcome)]).unwrap(), [outcome.has_records]);
+
+        let session = sessions.update(id, 3, follower(), Vec::new(), &[], 0).unwrap().unwrap();
+        assert_eq!(session.partitions_to_read(true).first().map(|(_, it)| it.fetch_offset.0), expected);
+        let parked_at = session.parked.get_mut(&KEY).and_then(|it| it.next_position());
+        assert_eq!(parked_at.map(|it| it.fetch_offset.0), expected.is_none().then_some(12));
+    }
+}
+
+#[test]
+fn notifications_between_two_fetches_are_kept_once() {
+    let (mut sessions, id) = with_parked_partition();
+    let parked = &mut sessions.get_mut(id).unwrap().parked;
+    [KEY, PartitionKey { index: 1, ..KEY }, KEY].into_iter().for_each(|key| parked.defer(key));
+    assert_eq!([parked.take_deferred(), parked.take_deferred()], [vec![KEY], vec![]]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! A partition that has more to read wakes its delayed fetches, and each is read again from its fetch offset. The pending request in
 //! `serve` compares the results with `min_bytes`, keeps the `max_wait_ms` timer, and cancels the delayed fetch when it responds.
 
+use super::parked::ParkedFetch;
 use crate::io::ShardId;
 use crate::partition::replicas::Replicas;
 use crate::partition::request::{DownloadWait, FetchParams, ReplyTo};
@@ -18,6 +19,8 @@ pub(in crate::partition) struct DelayedFetches {
     by_request: FxHashMap<(ShardId, u64), Vec<(ReplyTo, PartitionKey)>>,
     /// The fetches to read again. Some may have been cancelled since.
     woken: VecDeque<(ReplyTo, PartitionKey)>,
+    /// The sessions to notify, each with the partition that it may have parked.
+    woken_parked: VecDeque<(i32, PartitionKey)>,
 }
 
 impl DelayedFetches {
@@ -32,6 +35,19 @@ impl DelayedFetches {
 
     pub(in crate::partition) fn pop_woken(&mut self) -> Option<(ReplyTo, PartitionKey)> {
         self.woken.pop_front()
+    }
+
+    pub(in crate::partition) fn wake_parked<'a>(
+        &mut self,
+        fetches: impl IntoIterator<Item = &'a ParkedFetch>,
+        key: PartitionKey,
+    ) {
+        fetches.into_iter().for_each(|fetch| self.woken_parked.push_back((fetch.session_id, key)));
+    }
+
+    #[inline]
+    pub(super) fn pop_parked(&mut self) -> Option<(i32, PartitionKey, usize)> {
+        self.woken_parked.pop_front().map(|(session_id, key)| (session_id, key, self.woken_parked.len()))
     }
 }
 
@@ -68,9 +84,19 @@ impl<S: Storage> Partitions<S> {
 impl<S: Storage> Replicas<'_, S> {
     /// Wakes every fetch that waits at the partition, because its result may have changed.
     pub(in crate::partition) fn wake_delayed_fetches(&mut self, key: PartitionKey) {
+        self.wake_fetches(key, |_| true);
+    }
+
+    /// Like [`Replicas::wake_delayed_fetches`], if only the high watermark has changed.
+    pub(in crate::partition) fn wake_fetches_for_high_watermark(&mut self, key: PartitionKey) {
+        self.wake_fetches(key, |parked| parked.tracks_high_watermark);
+    }
+
+    fn wake_fetches(&mut self, key: PartitionKey, is_affected: impl FnMut(&&ParkedFetch) -> bool) {
         if let Some(partition) = self.table.get(&key) {
-            let waiting = partition.purgatory.delayed_fetches().keys();
-            self.queues.delayed_fetches.woken.extend(waiting.map(|reply_to| (*reply_to, key)));
+            let (purgatory, fetches) = (&partition.purgatory, &mut *self.queues.delayed_fetches);
+            purgatory.delayed_fetches().keys().for_each(|reply_to| fetches.wake(*reply_to, key));
+            fetches.wake_parked(purgatory.parked_fetches().iter().filter(is_affected), key);
         }
     }
 }

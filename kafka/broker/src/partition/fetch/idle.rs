@@ -3,9 +3,6 @@
 //! A session (`connections/sessions/idle.rs`) stops fetching a partition that has returned nothing for a while, and leaves a watch at
 //! the shard that owns it. The watch stays valid for as long as repeating the fetch would return nothing new, and would not change the
 //! leader's view of a follower. Then it fires once, and the session fetches the partition again.
-//!
-//! The watch of a follower's *parked* partition (`connections/sessions/session.rs`) is weaker. It ignores the high watermark and the
-//! leader's view of the follower, and a heartbeat does not count for it.
 
 use super::read::peek_offsets;
 use crate::io::{PartitionEpoch, ShardId};
@@ -31,8 +28,6 @@ pub(crate) struct IdleFetch {
     pub(crate) sent: SentOffsets,
     /// The partition epoch in the image from which `params` was derived, or -1.
     pub(crate) partition_epoch: i32,
-    /// The follower may not have acknowledged the records below the fetch offset yet.
-    pub(crate) is_parked: bool,
 }
 
 /// A message from a session to a shard that owns some of its partitions.
@@ -51,8 +46,6 @@ pub(crate) struct IdleWatch {
     session: SessionKey,
     id: WatchId,
     fetch: IdleFetch,
-    /// Whether the partition was tiered when the watch was added. That decides what its followers get as the tiered end.
-    was_tiered: bool,
 }
 
 /// The sessions that watch partitions of this shard.
@@ -96,10 +89,7 @@ impl<S: Storage> Partitions<S> {
         // has changed.
         self.check_idle_watches();
         match command {
-            WatchCommand::Watch(id, key, fetch) => {
-                let was_tiered = self.table.get(&key).is_some_and(|partition| partition.tiered().is_some());
-                self.add_idle_watch(key, IdleWatch { session, id, fetch, was_tiered });
-            }
+            WatchCommand::Watch(id, key, fetch) => self.add_idle_watch(key, IdleWatch { session, id, fetch }),
             WatchCommand::Unwatch(id) => self.remove_idle_watch(session, id),
             WatchCommand::UnwatchAll => {
                 self.idle_sessions.watch_ids(session).into_iter().for_each(|id| self.remove_idle_watch(session, id));
@@ -235,13 +225,9 @@ impl IdleWatch {
 
     /// Whether repeating the fetch would still have no effect.
     fn is_valid<S: Storage>(&self, store: &mut S, partition: &Partition<S::Chunk>) -> bool {
-        let IdleFetch { params, sent, partition_epoch, is_parked } = &self.fetch;
+        let IdleFetch { params, sent, partition_epoch } = &self.fetch;
         if PartitionEpoch(*partition_epoch) != partition.metadata.partition_epoch() {
             return false;
-        }
-        if *is_parked {
-            return self.was_tiered == partition.tiered().is_some()
-                && peek_offsets(store, partition, params).is_some_and(|now| now.log_start == sent.log_start);
         }
 
         let acknowledges_nothing = match &params.client {
@@ -254,9 +240,7 @@ impl IdleWatch {
     }
 
     fn apply_heartbeat(&self, status: &mut ReplicaStatus, session: &IdleSession) {
-        if let (Some(leader), Some(id)) = (status.as_leader_mut(), self.follower())
-            && !self.fetch.is_parked
-        {
+        if let (Some(leader), Some(id)) = (status.as_leader_mut(), self.follower()) {
             leader.record_idle_fetch(id, session.heartbeat_ms);
         }
     }

@@ -7,13 +7,14 @@
 //! 4. A fetch that has found fewer than `min_bytes` is [`delayed`], and gets newer results as records arrive.
 //!
 //! Each partition's result goes to the pending request in `serve`, which decides when to respond to the client. A fetch session skips
-//! its [`idle`] partitions altogether.
+//! its [`idle`] and [`parked`] partitions altogether.
 
 pub(super) mod delayed;
 pub(super) mod disk;
 pub(super) mod error_log;
 mod for_repair;
 pub(crate) mod idle;
+pub(crate) mod parked;
 pub(super) mod read;
 pub(crate) mod share;
 

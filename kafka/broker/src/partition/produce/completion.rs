@@ -151,6 +151,7 @@ impl<S: Storage> Partitions<S> {
         for reply_to in aborted.fetches {
             self.fail_fetch(reply_to, code);
         }
+        self.delayed_fetches.wake_parked(&aborted.parked_fetches, key);
         for reply_to in aborted.delete_records {
             self.respond(reply_to, PartitionResponse::DeleteRecords(Err(code)));
         }

@@ -2,6 +2,7 @@
 
 use crate::io::Offset;
 use crate::partition::fetch::idle::IdleWatch;
+use crate::partition::fetch::parked::ParkedFetch;
 use crate::partition::produce::internal::AppendCallback;
 use crate::partition::produce::txn_verification::PendingVerifications;
 use crate::partition::replay::ReplayOf;
@@ -40,6 +41,7 @@ pub(crate) struct AbortedOperations<C> {
     pub(crate) waiters: Vec<Waiter>,
     pub(crate) appends: VecDeque<QueuedAppend<C>>,
     pub(crate) fetches: Vec<ReplyTo>,
+    pub(crate) parked_fetches: Vec<ParkedFetch>,
     pub(crate) delete_records: Vec<ReplyTo>,
 }
 
@@ -69,6 +71,8 @@ pub(crate) struct Purgatory<C> {
     delayed_fetches: BTreeMap<ReplyTo, FetchParams>,
     /// Fetch sessions that skip this partition until it changes.
     idle_watches: Vec<IdleWatch>,
+    /// At most one for each follower.
+    parked_fetches: Vec<ParkedFetch>,
     /// DeleteRecords requests, each with the offset that the low watermark must reach.
     delete_records: Vec<(ReplyTo, Offset)>,
 }
@@ -82,6 +86,7 @@ impl<C> Purgatory<C> {
             verifications: PendingVerifications::new(),
             delayed_fetches: BTreeMap::new(),
             idle_watches: Vec::new(),
+            parked_fetches: Vec::new(),
             delete_records: Vec::new(),
         }
     }
@@ -94,6 +99,7 @@ impl<C> Purgatory<C> {
             waiters: self.take_waiters(),
             appends,
             fetches: std::mem::take(&mut self.delayed_fetches).into_keys().collect(),
+            parked_fetches: std::mem::take(&mut self.parked_fetches),
             delete_records: self.delete_records.drain(..).map(|(reply_to, _)| reply_to).collect(),
         }
     }
@@ -215,6 +221,19 @@ impl<C> Purgatory<C> {
     pub(crate) fn remove_idle_watch(&mut self, is_match: impl FnMut(&IdleWatch) -> bool) -> Option<IdleWatch> {
         let index = self.idle_watches.iter().position(is_match)?;
         Some(self.idle_watches.swap_remove(index))
+    }
+
+    pub(crate) fn parked_fetches(&self) -> &[ParkedFetch] {
+        &self.parked_fetches
+    }
+
+    /// Returns the earlier one of the same follower, which it replaces.
+    pub(crate) fn add_parked_fetch(&mut self, fetch: ParkedFetch) -> Option<ParkedFetch> {
+        if let Some(earlier) = self.parked_fetches.iter_mut().find(|earlier| earlier.follower == fetch.follower) {
+            return Some(std::mem::replace(earlier, fetch));
+        }
+        self.parked_fetches.push(fetch);
+        None
     }
 
     // DeleteRecords.

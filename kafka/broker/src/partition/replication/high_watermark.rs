@@ -60,6 +60,6 @@ impl<S: Storage> Replicas<'_, S> {
         if let Some(log_start) = pending_log_start {
             self.advance_log_start(key, log_start.0);
         }
-        self.wake_delayed_fetches(key);
+        self.wake_fetches_for_high_watermark(key);
     }
 }

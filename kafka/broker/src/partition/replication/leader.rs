@@ -57,6 +57,7 @@ impl<S: Storage> Partitions<S> {
                     self.delayed_fetches.wake(*reply_to, key);
                 }
             }
+            self.delayed_fetches.wake_parked(partition.purgatory.parked_fetches(), key);
         }
     }
 

@@ -142,12 +142,13 @@ fn start<S: Storage>(
     let deadline_ms = may_delay.then(|| now_ms + u64::from(body.max_wait_ms.unsigned_abs()));
     let request_id = broker.fan_out(origin, &request.header, deadline_ms, split, RequestKind::Fetch(fetch));
 
-    // While the fetch is delayed, an idle partition of its session may join it, and a follower's next request may
+    // Until the fetch completes, an idle or parked partition of its session may join it, and a follower's next request may
     // interrupt it.
     if let SessionUse::Incremental { id, .. } = session
         && let Some(session) = broker.fetch_sessions.get_mut(id)
     {
-        session.delayed_fetch = (bytes_min > 0).then_some(request_id);
+        session.current_fetch = Some(request_id);
+        broker.serve_deferred_parked(id);
     }
     if is_replica && let Some(conn) = broker.connections.by_id.get_mut(&origin.conn) {
         conn.follower_wait.record_fetch(request_id);

@@ -45,6 +45,7 @@ pub(super) fn handle<S: Storage>(
     let mut parts = InlineVec::new();
     for listed in &body.topics {
         let Ok(topic) = broker.access(request).as_inter_broker().topic_by_id(listed.topic_id) else { continue };
+        parts.reserve(listed.partitions.len());
         for partition in &listed.partitions {
             if let Ok((owner, key, params)) = route(broker, &sender, &topic, partition) {
                 parts.push((owner, 0, key, PartitionRequest::Acknowledge(params)));

@@ -10,7 +10,7 @@ use crate::limits::{QUIET_READ_BYTES_MAX, SESSION_ABSENT_PARTITIONS_MAX};
 use crate::memory::Charge;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::legacy::convert::FETCH_MAX_BYTES_SINCE;
-use crate::partition::request::{DownloadWait, FetchParams, FetchResult, PartitionResponse};
+use crate::partition::request::{DownloadWait, FetchClient, FetchParams, FetchResult, PartitionResponse};
 use protocol::ErrorCode;
 use smallvec::SmallVec;
 
@@ -53,11 +53,34 @@ impl DelayedFetch {
         index: i32,
         position: &FetchPosition,
     ) -> Result<FetchParams, ErrorCode> {
+        Ok(self.params(self.sender.client_for(image, topic, index, position)?, position))
+    }
+
+    /// What it requests from a parked partition, which needs no metadata. `None` if it takes no records from those.
+    pub(crate) fn parked_params(&self, position: &FetchPosition) -> Option<FetchParams> {
+        let FetchSender::Replica { id, broker_epoch } = self.sender else { return None };
+        self.parking_follower()
+            .map(|_| self.params(FetchClient::Follower(position.replica_fetch(id, broker_epoch)), position))
+    }
+
+    /// The follower, if any record completes this fetch. A parked partition is read only once per fetch.
+    pub(crate) fn parking_follower(&self) -> Option<i32> {
+        match self.sender {
+            FetchSender::Replica { id, .. } if self.bytes_min <= 1 => Some(id),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn may_be_delayed(&self) -> bool {
+        self.bytes_min > 0
+    }
+
+    fn params(&self, client: FetchClient, position: &FetchPosition) -> FetchParams {
         // Only for replication between regions: the other region fetches its low-traffic partitions through a separate
         // fetcher, its "quiet queue". That response is filled with the smallest results first, so the reads may exceed
         // the request's `max_bytes`.
         let is_quiet_queue = matches!(self.sender, FetchSender::QuietObserver);
-        Ok(FetchParams {
+        FetchParams {
             offset: position.fetch_offset.0,
             bytes_max: position.bytes_max.max(0).unsigned_abs() as usize,
             shard_bytes_max: if is_quiet_queue { QUIET_READ_BYTES_MAX } else { self.bytes_max },
@@ -66,19 +89,20 @@ impl DelayedFetch {
             bytes_min: self.bytes_min,
             min_one_batch: self.version < FETCH_MAX_BYTES_SINCE,
             read_committed: self.read_committed,
-            client: self.sender.client_for(image, topic, index, position)?,
+            client,
             download_wait: match self.bytes_min {
                 _ if self.is_replica => DownloadWait::Never,
                 0 => DownloadWait::IfRepeated,
                 _ => DownloadWait::Always,
             },
-        })
+        }
     }
 
     /// Whether the response can be sent with these results.
     pub(crate) fn can_complete<C: Chunk>(&self, slots: &[Option<PartitionResponse<C>>]) -> bool {
-        let has_idle_partitions = matches!(self.session, SessionUse::Incremental { has_idle_partitions: true, .. });
-        let has_nothing_to_wait_for = self.absent_slots.len() == slots.len() && !has_idle_partitions;
+        let has_skipped_partitions =
+            matches!(self.session, SessionUse::Incremental { has_skipped_partitions: true, .. });
+        let has_nothing_to_wait_for = self.absent_slots.len() == slots.len() && !has_skipped_partitions;
         if self.is_expired || self.bytes_min == 0 || has_nothing_to_wait_for {
             return true;
         }

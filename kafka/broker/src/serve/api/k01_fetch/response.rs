@@ -172,8 +172,9 @@ fn topic_responses<'a, C: Chunk>(
 ) -> Vec<FetchableTopicResponse<'a>> {
     let (mut responses, mut slot) = (Vec::with_capacity(1), 0);
     for topic in &request.topics {
-        // An incremental fetch response usually has few of the session's partitions.
-        let mut partitions = Vec::with_capacity(if included.is_none() { topic.partitions.len() } else { 0 });
+        let slots = slot..slot + topic.partitions.len();
+        let count = included.map_or(slots.len(), |included| included[slots].iter().filter(|it| **it).count());
+        let mut partitions = Vec::with_capacity(count);
         for &index in &topic.partitions {
             if included.is_none_or(|included| included[slot]) {
                 partitions.push(partition_data(fetch, index, slot, results[slot], &records[slot]));

@@ -27,7 +27,7 @@ pub(super) enum SessionUse {
         /// The session epoch of the request.
         epoch: i32,
         /// The session has partitions that this fetch does not read, but still waits for.
-        has_idle_partitions: bool,
+        has_skipped_partitions: bool,
     },
 }
 
@@ -72,8 +72,8 @@ pub(super) fn resolve<S: Storage>(
     let session = broker.fetch_sessions.update(id, epoch, requester, listed, &forgotten, broker.now.mono_ms)?;
     let Some(session) = session else { return Ok((SessionUse::None, Vec::new())) };
 
-    let has_idle_partitions = !session.idle.is_empty();
-    Ok((SessionUse::Incremental { id, epoch, has_idle_partitions }, session.partitions_to_read(body.is_pipelined())))
+    let has_skipped_partitions = session.has_skipped_partitions();
+    Ok((SessionUse::Incremental { id, epoch, has_skipped_partitions }, session.partitions_to_read(body.is_pipelined())))
 }
 
 /// The partitions that the request lists.

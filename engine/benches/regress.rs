@@ -32,9 +32,9 @@ struct Instantly {
     caps: Caps,
 }
 
-struct Nobody;
+struct NoopWaker;
 
-impl Waker for Nobody {
+impl Waker for NoopWaker {
     fn wake(&self) {}
 }
 
@@ -92,7 +92,7 @@ impl Driver for Instantly {
     }
 
     fn waker(&self) -> Arc<dyn Waker> {
-        Arc::new(Nobody)
+        Arc::new(NoopWaker)
     }
 
     fn set_peers(&mut self, _peers: Vec<Arc<dyn Waker>>) {}

@@ -9,17 +9,17 @@
 //! `cargo xtask agreement 200` is the same.
 #![allow(clippy::expect_used, reason = "a test that cannot go on fails")]
 
-mod hands;
 mod plan;
+mod runner;
 mod shared_flush;
 
 use engine::io::Driver;
 use engine::io::posix::PosixDriver;
 use engine::io::sim::SimWorld;
 use engine::io::uring::UringDriver;
-use hands::{Hands, see};
 use loopdisk::{Disk, FileSystem};
 use plan::{Step, plan};
+use runner::{Runner, read_tree};
 use std::path::Path;
 
 /// The default number of sequences, which takes seconds.
@@ -40,9 +40,9 @@ fn seeds(few: u64) -> std::ops::Range<u64> {
 fn simulated(seed: u64, steps: &[Step]) -> (SimWorld, Vec<String>) {
     let world = SimWorld::new(seed);
     world.write_file(Path::new(SIM_ROOT).join(plan::KEEP), b"").expect("an empty disk takes it");
-    let mut hands = Hands::new(Box::new(world.driver()), SIM_ROOT);
-    let answers = steps.iter().map(|step| hands.perform(step)).collect();
-    (world, answers)
+    let mut runner = Runner::new(Box::new(world.driver()), SIM_ROOT);
+    let results = steps.iter().map(|step| runner.perform(step)).collect();
+    (world, results)
 }
 
 /// A real driver. Callers alternate `uring`, so that both are tested.
@@ -59,8 +59,8 @@ fn real(root: &Path, uring: bool, steps: &[Step]) -> Vec<String> {
     std::fs::create_dir(root).expect("new");
     let kept = std::fs::File::create(root.join(plan::KEEP)).expect("new");
     nix::unistd::syncfs(kept).expect("the file system is healthy");
-    let mut hands = Hands::new(real_driver(uring), root);
-    steps.iter().map(|step| hands.perform(step)).collect()
+    let mut runner = Runner::new(real_driver(uring), root);
+    steps.iter().map(|step| runner.perform(step)).collect()
 }
 
 fn listed(steps: &[Step]) -> String {
@@ -68,7 +68,7 @@ fn listed(steps: &[Step]) -> String {
 }
 
 /// Compares the results step by step.
-fn same_answers(what: &str, steps: &[Step], real: &[String], simulated: &[String]) {
+fn assert_same_results(what: &str, steps: &[Step], real: &[String], simulated: &[String]) {
     for (at, (real, simulated)) in real.iter().zip(simulated).enumerate() {
         let done = &steps[..=at];
         assert_eq!(
@@ -81,18 +81,18 @@ fn same_answers(what: &str, steps: &[Step], real: &[String], simulated: &[String
 }
 
 #[test]
-fn answers_are_the_same() {
-    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("cargo gives tests a folder");
+fn real_and_simulated_disks_give_the_same_results() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("cargo gives tests a directory");
     for seed in seeds(SEEDS_WITHOUT_CUT) {
         let steps = plan(seed);
         let (world, expected) = simulated(seed, &steps);
         for uring in [false, true] {
-            let root = folder.path().join(format!("{seed}-{uring}"));
-            let answers = real(&root, uring, &steps);
-            same_answers(&format!("seed {seed}, uring {uring}"), &steps, &answers, &expected);
+            let root = dir.path().join(format!("{seed}-{uring}"));
+            let results = real(&root, uring, &steps);
+            assert_same_results(&format!("seed {seed}, uring {uring}"), &steps, &results, &expected);
             assert_eq!(
-                see(&root),
-                hands::see_simulated(&world),
+                read_tree(&root),
+                runner::read_simulated_tree(&world),
                 "seed {seed}, uring {uring}: at the end. Steps:\n{}",
                 listed(&steps)
             );
@@ -123,10 +123,10 @@ fn cut_everywhere(kind: FileSystem) -> Option<u64> {
             let uring = (seed + upto as u64).is_multiple_of(2);
             let what = format!("{kind:?}, seed {seed}, cut after {upto} steps, uring {uring}");
             let root = disk.path().join(&name);
-            let answers = real(&root, uring, steps);
-            same_answers(&what, steps, &answers, &expected);
+            let results = real(&root, uring, steps);
+            assert_same_results(&what, steps, &results, &expected);
             disk.cut_power().and_then(|()| disk.power_up()).expect("its journal is good");
-            if let Err(why) = world.allows(&see(&root)) {
+            if let Err(why) = world.allows(&read_tree(&root)) {
                 panic!("{what}: the simulated disk does not allow what is there: {why}. Steps:\n{}", listed(steps));
             }
             std::fs::remove_dir_all(&root).expect("ours");
@@ -149,14 +149,14 @@ fn what_a_power_cut_leaves_on_xfs_is_allowed() {
 
 /// Negative control: without its syncs, the real disk must fail the check against a simulated disk that did sync.
 #[test]
-fn the_question_can_be_answered_with_no() {
+fn the_check_detects_missing_syncs() {
     let Some(disk) = mount(FileSystem::Ext4) else { return };
     let steps = plan::one_durable_file();
     let root = disk.path().join("control");
     let (synced, _) = simulated(0, &steps);
-    let answers = real(&root, false, &steps[..steps.len() - plan::SYNCS]);
-    assert!(answers.iter().all(|answer| answer.starts_with("ok")), "{answers:?}");
+    let results = real(&root, false, &steps[..steps.len() - plan::SYNCS]);
+    assert!(results.iter().all(|outcome| outcome.starts_with("ok")), "{results:?}");
     disk.cut_power().and_then(|()| disk.power_up()).expect("its journal is good");
-    let why = synced.allows(&see(&root)).expect_err("without its syncs the file is not what it must be");
+    let why = synced.allows(&read_tree(&root)).expect_err("without its syncs the file is not what it must be");
     println!("as it should be: {why}");
 }

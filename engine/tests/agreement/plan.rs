@@ -30,7 +30,7 @@ pub(crate) enum Step {
     List { path: &'static str },
 }
 
-const FOLDERS: [&str; 3] = ["", "d", "e"];
+const DIRS: [&str; 3] = ["", "d", "e"];
 const FILES: [&str; 6] = ["a", "b", "d/a", "d/b", "e/a", "keep"];
 
 /// The sequence of a seed. It opens a file first, so that few sequences do nothing.
@@ -68,8 +68,8 @@ fn step(rng: &mut Rng, direct: &mut [bool; SLOTS], fill: u8) -> Step {
         24 => Step::Unlink { path: one_of(rng, &["a", "b", "d/a", "d/b", "e/a", "keep", "d"]) },
         25 => Step::MakeDir { path: one_of(rng, &["d", "e", "a"]) },
         26 => Step::RemoveDir { path: one_of(rng, &["d", "e", "a"]) },
-        27 | 28 => Step::SyncDir { path: one_of(rng, &FOLDERS) },
-        _ => Step::List { path: one_of(rng, &FOLDERS) },
+        27 | 28 => Step::SyncDir { path: one_of(rng, &DIRS) },
+        _ => Step::List { path: one_of(rng, &DIRS) },
     }
 }
 

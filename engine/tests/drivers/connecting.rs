@@ -9,13 +9,13 @@ use std::net::SocketAddr;
 crate::on_every_driver!(
     both_ends_are_the_same_kind,
     many_connect_at_once,
-    nobody_listens,
-    nobody_answers,
+    a_closed_port_refuses_the_connection,
+    an_unresponsive_peer_times_out,
     a_cancelled_connect_is_interrupted,
 );
 
 /// A deadline long enough for any reachable peer.
-const SOON_MS: u64 = 10_000;
+const CONNECT_TIMEOUT_MS: u64 = 10_000;
 
 fn connect(rig: &Rig, to: SocketAddr, within_ms: u64) -> Op {
     Op::Connect { to, until: rig.driver.now().plus_millis(within_ms), local: None }
@@ -34,12 +34,12 @@ fn fill(rig: &mut Rig, conn: ConnId, bytes: usize) -> Vec<u8> {
 
 fn both_ends_are_the_same_kind(rig: &mut Rig) {
     let accept = rig.submit(Op::Accept { listener: rig.listener, peer: None, local: None });
-    let (ours, op) = rig.ok(connect(rig, rig.address, SOON_MS));
+    let (ours, op) = rig.ok(connect(rig, rig.address, CONNECT_TIMEOUT_MS));
     let Op::Connect { local: Some(from), .. } = op else { panic!("{op:?} has no address") };
     let accepted = rig.wait(accept);
     let Op::Accept { peer, local, .. } = accepted.op else { panic!("{:?} came back", accepted.op) };
     assert_eq!((peer, local), (Some(from), Some(rig.address)));
-    let (ours, theirs) = (ConnId(ours), ConnId(accepted.result.expect("somebody came")));
+    let (ours, theirs) = (ConnId(ours), ConnId(accepted.result.expect("a peer has connected")));
     assert_ne!(ours, theirs);
     for (from, to) in [(ours, theirs), (theirs, ours)] {
         send(rig, from, b"how are you?");
@@ -60,7 +60,7 @@ fn many_connect_at_once(rig: &mut Rig) {
     const COUNT: usize = 50;
     let accepts: Vec<_> =
         (0..COUNT).map(|_| rig.submit(Op::Accept { listener: rig.listener, peer: None, local: None })).collect();
-    let connects: Vec<_> = (0..COUNT).map(|_| rig.submit(connect(rig, rig.address, SOON_MS))).collect();
+    let connects: Vec<_> = (0..COUNT).map(|_| rig.submit(connect(rig, rig.address, CONNECT_TIMEOUT_MS))).collect();
     let mut conns: Vec<u32> =
         connects.into_iter().chain(accepts).map(|token| rig.wait(token).result.expect("there is room")).collect();
     conns.sort_unstable();
@@ -71,28 +71,28 @@ fn many_connect_at_once(rig: &mut Rig) {
     }
 }
 
-fn nobody_listens(rig: &mut Rig) {
+fn a_closed_port_refuses_the_connection(rig: &mut Rig) {
     // A port that was merely released could be given to another test.
     let reserved = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).expect("a socket");
     reserved.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).expect("a free port");
     let closed = reserved.local_addr().ok().and_then(|address| address.as_socket()).expect("it is bound");
-    let error = rig.run(connect(rig, closed, SOON_MS)).result.expect_err("it does not listen");
+    let error = rig.run(connect(rig, closed, CONNECT_TIMEOUT_MS)).result.expect_err("it does not listen");
     assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
 }
 
-fn nobody_answers(rig: &mut Rig) {
-    let deaf = rig.deaf();
+fn an_unresponsive_peer_times_out(rig: &mut Rig) {
+    let unresponsive = rig.unresponsive();
     let start = rig.driver.now();
-    let error = rig.run(connect(rig, deaf.address, 30)).result.expect_err("it does not answer");
+    let error = rig.run(connect(rig, unresponsive.address, 30)).result.expect_err("the peer does not respond");
     assert_eq!(error.kind(), ErrorKind::TimedOut);
-    assert!(rig.driver.now() >= start.plus_millis(30), "not before its time");
+    assert!(rig.driver.now() >= start.plus_millis(30), "it timed out before the deadline");
 }
 
 fn a_cancelled_connect_is_interrupted(rig: &mut Rig) {
-    let deaf = rig.deaf();
-    let token = rig.submit(connect(rig, deaf.address, 3_600_000));
+    let unresponsive = rig.unresponsive();
+    let token = rig.submit(connect(rig, unresponsive.address, 3_600_000));
     rig.linger();
-    assert!(rig.poll(token).is_none(), "it does not answer");
+    assert!(rig.poll(token).is_none(), "the peer does not respond");
     rig.ok(Op::Cancel(token));
-    assert_eq!(rig.wait(token).result.expect_err("it was cut short").kind(), ErrorKind::Interrupted);
+    assert_eq!(rig.wait(token).result.expect_err("it was cancelled").kind(), ErrorKind::Interrupted);
 }

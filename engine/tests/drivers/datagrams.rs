@@ -8,15 +8,15 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 
 crate::on_every_driver!(
-    what_is_sent_arrives_whole,
-    many_leave_in_one_op,
+    datagrams_arrive_intact,
+    one_op_sends_many_datagrams,
     several_receives_wait,
     a_socket_that_has_received_sends_as_before,
-    an_empty_one_is_one,
+    an_empty_datagram_is_delivered,
     a_cancelled_receive_of_datagrams_gives_its_buffer_back,
-    both_families_at_one_socket,
+    one_socket_serves_ipv4_and_ipv6,
     sockets_at_one_address_share_its_peers,
-    a_byte_says_which_of_them_gets_a_datagram,
+    the_steering_byte_selects_the_socket,
 );
 
 const ANYWHERE: &str = "127.0.0.1:0";
@@ -85,7 +85,7 @@ fn close(rig: &mut Rig, sockets: &[UdpId]) {
     }
 }
 
-fn what_is_sent_arrives_whole(rig: &mut Rig) {
+fn datagrams_arrive_intact(rig: &mut Rig) {
     let (a, a_at) = bind(rig, ANYWHERE);
     let (b, b_at) = bind(rig, "0.0.0.0:0");
     let b_at = SocketAddr::from(([127, 0, 0, 1], b_at.port()));
@@ -110,7 +110,7 @@ fn numbered(count: usize) -> Vec<u8> {
     bytes
 }
 
-fn many_leave_in_one_op(rig: &mut Rig) {
+fn one_op_sends_many_datagrams(rig: &mut Rig) {
     let (a, _) = bind(rig, ANYWHERE);
     let (b, b_at) = bind(rig, ANYWHERE);
     // The second batch is too large for one system call.
@@ -128,7 +128,7 @@ fn several_receives_wait(rig: &mut Rig) {
     let (b, b_at) = bind(rig, ANYWHERE);
     let mut tokens: Vec<_> = (0..4).map(|_| rig.submit(waiting(b))).collect();
     rig.linger();
-    assert!(tokens.iter().all(|token| rig.poll(*token).is_none()), "nobody has sent anything");
+    assert!(tokens.iter().all(|token| rig.poll(*token).is_none()), "nothing was sent yet");
     let mut all = Vec::new();
     for index in 0..4 {
         send(rig, a, to(b_at, 1200), &[&[index]]);
@@ -140,7 +140,7 @@ fn several_receives_wait(rig: &mut Rig) {
     close(rig, &[a, b]);
 }
 
-fn an_empty_one_is_one(rig: &mut Rig) {
+fn an_empty_datagram_is_delivered(rig: &mut Rig) {
     let (a, a_at) = bind(rig, ANYWHERE);
     let (b, b_at) = bind(rig, ANYWHERE);
     send(rig, a, to(b_at, 0), &[]);
@@ -155,7 +155,7 @@ fn a_cancelled_receive_of_datagrams_gives_its_buffer_back(rig: &mut Rig) {
     rig.linger();
     rig.ok(Op::Cancel(token));
     let done = rig.wait(token);
-    assert_eq!(done.result.expect_err("it was cut short").kind(), ErrorKind::Interrupted);
+    assert_eq!(done.result.expect_err("it was cancelled").kind(), ErrorKind::Interrupted);
     assert!(matches!(done.op, Op::UdpRecv { buf, .. } if buf.is_empty() && buf.capacity() >= DATAGRAM_ROOM));
     // The socket still works.
     send(rig, socket, to(address, 1200), &[b"to myself"]);
@@ -163,7 +163,7 @@ fn a_cancelled_receive_of_datagrams_gives_its_buffer_back(rig: &mut Rig) {
     close(rig, &[socket]);
 }
 
-fn both_families_at_one_socket(rig: &mut Rig) {
+fn one_socket_serves_ipv4_and_ipv6(rig: &mut Rig) {
     if !skips::require(skips::Need::Ipv6) {
         return;
     }
@@ -194,28 +194,28 @@ fn sockets_at_one_address_share_its_peers(rig: &mut Rig) {
     for (index, client) in clients.iter().enumerate() {
         send(rig, *client, to(address, 1200), &[&[index as u8]]);
     }
-    let (mut heard, mut by_socket) = (BTreeSet::new(), [0, 0]);
+    let (mut arrived, mut by_socket) = (BTreeSet::new(), [0, 0]);
     for _ in &clients {
         let (token, done) = first_of(rig, &mut tokens);
-        heard.extend(received((done.result.expect("one from each"), done.op)).0);
+        arrived.extend(received((done.result.expect("one from each"), done.op)).0);
         by_socket[usize::from(!of_one.contains(&token))] += 1;
     }
     for token in tokens {
         rig.ok(Op::Cancel(token));
         rig.wait(token);
     }
-    assert_eq!(heard.len(), usize::from(CLIENTS), "each came to one of the two");
+    assert_eq!(arrived.len(), usize::from(CLIENTS), "each arrived at one of the two sockets");
     assert!(by_socket.iter().all(|count| *count > 0), "{by_socket:?}: both have peers");
     close(rig, &clients);
     close(rig, &[one, other]);
 }
 
-fn a_byte_says_which_of_them_gets_a_datagram(rig: &mut Rig) {
+fn the_steering_byte_selects_the_socket(rig: &mut Rig) {
     const SHARDS: usize = 3;
     let steering = SteeringByte { flag: 0x80, with_flag: 6, without_flag: 1 };
     let anywhere = ANYWHERE.parse().expect("an address");
     let shared = SharedDatagrams::bind(anywhere, SHARDS, steering).expect("loopback has a free port");
-    let taken = SharedDatagrams::bind(shared.address, 1, steering).expect_err("it is shared with nobody else");
+    let taken = SharedDatagrams::bind(shared.address, 1, steering).expect_err("no other socket may share the address");
     assert_eq!(taken.kind(), ErrorKind::AddrInUse);
     assert!(shared.unsteered.is_none(), "{:?}", shared.unsteered);
     let mut sockets = Vec::new();

@@ -6,7 +6,10 @@ use engine::io::{Op, OpenMode, RecvInto};
 use engine::mem::{BLOCK, Buf, Slice};
 use std::time::Duration;
 
-crate::on_every_real_driver!(memory_of_a_dropped_driver_is_not_written_to, a_dropped_driver_has_written_or_not,);
+crate::on_every_real_driver!(
+    memory_of_a_dropped_driver_is_not_written_to,
+    a_dropped_driver_writes_whole_blocks_or_nothing,
+);
 
 fn memory_of_a_dropped_driver_is_not_written_to(rig: &mut Rig) {
     const ROOM: usize = 64 << 10;
@@ -21,8 +24,8 @@ fn memory_of_a_dropped_driver_is_not_written_to(rig: &mut Rig) {
         rig.submit(Op::Recv { conn: *conn, into });
     }
     rig.submit(Op::Accept { listener: rig.listener, peer: None, local: None });
-    let deaf = rig.deaf();
-    rig.submit(Op::Connect { to: deaf.address, until: rig.driver.now().plus_millis(3_600_000), local: None });
+    let unresponsive = rig.unresponsive();
+    rig.submit(Op::Connect { to: unresponsive.address, until: rig.driver.now().plus_millis(3_600_000), local: None });
     rig.linger();
     let peers: Vec<Peer> = connected.into_iter().map(|(_, peer)| peer).collect();
     rig.drop_driver();
@@ -37,7 +40,7 @@ fn memory_of_a_dropped_driver_is_not_written_to(rig: &mut Rig) {
     peers.iter().for_each(|peer| rig.await_close(peer));
 }
 
-fn a_dropped_driver_has_written_or_not(rig: &mut Rig) {
+fn a_dropped_driver_writes_whole_blocks_or_nothing(rig: &mut Rig) {
     const BLOCKS: usize = 64;
     let (file, _) = rig.open("ends", OpenMode::CreateDirect);
     for index in 0..BLOCKS {

@@ -12,7 +12,7 @@ crate::on_every_driver!(
     more_pieces_than_one_call_takes,
     reads_end_at_the_end,
     length_and_space,
-    folders_and_names,
+    directories_and_renames,
     errors_are_the_kernels,
     a_new_file_must_be_new,
     an_unlinked_file_is_read_while_open,
@@ -117,38 +117,38 @@ fn length_and_space(rig: &mut Rig) {
     assert!(matches!(op, Op::FreeSpace { free: 1.., total: 1.., .. }), "{op:?}");
 }
 
-fn folders_and_names(rig: &mut Rig) {
-    let folder = rig.path("folder");
+fn directories_and_renames(rig: &mut Rig) {
+    let dir = rig.path("folder");
     for _ in 0..2 {
-        rig.ok(Op::MakeDir { path: folder.clone() });
+        rig.ok(Op::MakeDir { path: dir.clone() });
     }
     for name in ["folder/b", "folder/a", "folder/c"] {
         let (file, _) = rig.open(name, OpenMode::Write);
         rig.write(file, 0, &[Slice::from_static(name.as_bytes())]);
         rig.ok(Op::Close { file });
     }
-    let (from, to) = (folder.join("c"), folder.join("a"));
+    let (from, to) = (dir.join("c"), dir.join("a"));
     rig.ok(Op::Rename { from, to });
-    rig.ok(Op::MakeDir { path: folder.join("sub") });
-    rig.ok(Op::SyncDir { path: folder.clone() });
+    rig.ok(Op::MakeDir { path: dir.join("sub") });
+    rig.ok(Op::SyncDir { path: dir.clone() });
     let entry = |name: &str, is_dir, len| DirEntry { name: name.to_owned(), is_dir, is_link: false, len };
-    let (_, op) = rig.ok(Op::List { path: folder.clone(), entries: Vec::new() });
+    let (_, op) = rig.ok(Op::List { path: dir.clone(), entries: Vec::new() });
     let Op::List { entries, .. } = op else { panic!("{op:?} came back for a list") };
     assert_eq!(entries, [entry("a", false, 8), entry("b", false, 8), entry("sub", true, 0)]);
     let (file, _) = rig.open("folder/a", OpenMode::Read);
     assert_eq!(rig.read(file, 0, 100), b"folder/c");
     rig.ok(Op::Close { file });
-    let small = |max| Op::ReadSmall { path: folder.join("a"), max, bytes: Vec::new() };
+    let small = |max| Op::ReadSmall { path: dir.join("a"), max, bytes: Vec::new() };
     assert_eq!(rig.err(small(7)), libc::EFBIG);
     let (_, op) = rig.ok(small(8));
     assert!(matches!(&op, Op::ReadSmall { bytes, .. } if bytes == b"folder/c"), "{op:?}");
     // `RenameNew` must not replace an existing file.
-    let (a, b, new) = (folder.join("a"), folder.join("b"), folder.join("new"));
+    let (a, b, new) = (dir.join("a"), dir.join("b"), dir.join("new"));
     assert_eq!(rig.err(Op::RenameNew { from: b.clone(), to: a }), libc::EEXIST);
     rig.ok(Op::RenameNew { from: b.clone(), to: new.clone() });
     rig.ok(Op::RenameNew { from: new, to: b });
     // A directory is renamed with its contents, as when a topic is deleted.
-    let (from, to) = (folder.clone(), rig.path("moved"));
+    let (from, to) = (dir.clone(), rig.path("moved"));
     rig.ok(Op::Rename { from, to: to.clone() });
     for name in ["a", "b"] {
         rig.ok(Op::Unlink { path: to.join(name) });

@@ -13,8 +13,8 @@ crate::on_every_ring!(a_held_lock_outlives_its_descriptor, a_held_lock_ends_with
 /// A locked file, and the same file opened once more.
 fn locked(rig: &Rig) -> (File, File) {
     let path = rig.path("lock");
-    let file = File::create(&path).expect("a folder of ours");
-    file.try_lock().expect("nobody else has it");
+    let file = File::create(&path).expect("the directory is writable");
+    file.try_lock().expect("the file is unlocked");
     (file, File::open(path).expect("it was just made"))
 }
 

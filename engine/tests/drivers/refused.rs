@@ -49,9 +49,9 @@ fn a_seccomp_profile_is_named() {
 }
 
 #[test]
-fn a_kernel_without_it_is_named_and_a_profile_that_hides_it() {
+fn enosys_names_both_a_missing_io_uring_and_a_profile_that_hides_it() {
     let refused = under_filter(38);
     assert!(matches!(refused, UringRefused::Absent), "{refused:?}");
-    let said = refused.to_string();
-    assert!(said.contains("profile hides it, or the kernel has none"), "{said}");
+    let message = refused.to_string();
+    assert!(message.contains("profile hides it, or the kernel has none"), "{message}");
 }

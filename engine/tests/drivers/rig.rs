@@ -26,11 +26,11 @@ pub(crate) struct Rig {
     world: Option<SimWorld>,
     next: u64,
     held: Vec<OpCompletion>,
-    _folder: Option<tempfile::TempDir>,
+    _dir: Option<tempfile::TempDir>,
 }
 
 /// A listener that accepts no more connections for as long as this value lives.
-pub(crate) struct Deaf {
+pub(crate) struct Unresponsive {
     pub(crate) address: SocketAddr,
     _sockets: Option<(Socket, TcpStream)>,
 }
@@ -81,7 +81,7 @@ impl Rig {
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
         let listener = driver.listen(address);
         let (driver, world, root) = (Box::new(driver), Some(world), "/data".into());
-        let mut rig = Rig { driver, listener, address, root, world, next: 0, held: Vec::new(), _folder: None };
+        let mut rig = Rig { driver, listener, address, root, world, next: 0, held: Vec::new(), _dir: None };
         let path = rig.root.clone();
         rig.ok(Op::MakeDir { path });
         rig
@@ -91,9 +91,9 @@ impl Rig {
         let socket = TcpListener::bind("127.0.0.1:0").expect("loopback has a free port");
         let address = socket.local_addr().expect("it is bound");
         let listener = driver.adopt_listener(socket).expect("a fresh listener can be adopted");
-        let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("cargo gives tests a folder");
-        let root = folder.path().to_owned();
-        Rig { driver, listener, address, root, world: None, next: 0, held: Vec::new(), _folder: Some(folder) }
+        let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("cargo gives tests a directory");
+        let root = dir.path().to_owned();
+        Rig { driver, listener, address, root, world: None, next: 0, held: Vec::new(), _dir: Some(dir) }
     }
 
     /// Drops the driver with its operations in flight, as a failing shard does.
@@ -189,8 +189,8 @@ impl Rig {
     pub(crate) fn connect(&mut self) -> (ConnId, Peer) {
         let accept = self.submit(Op::Accept { listener: self.listener, peer: None, local: None });
         let peer = match &self.world {
-            None => Peer::Real(TcpStream::connect(self.address).expect("somebody listens")),
-            Some(world) => Peer::Sim(world.connect(self.listener).expect("somebody listens")),
+            None => Peer::Real(TcpStream::connect(self.address).expect("the listener is open")),
+            Some(world) => Peer::Sim(world.connect(self.listener).expect("the listener is open")),
         };
         let done = self.wait(accept);
         let Op::Accept { peer: Some(_), local: Some(_), .. } = done.op else {
@@ -200,7 +200,7 @@ impl Rig {
     }
 
     /// A local address at which connection attempts get no reply.
-    pub(crate) fn deaf(&self) -> Deaf {
+    pub(crate) fn unresponsive(&self) -> Unresponsive {
         let Some(world) = &self.world else {
             // The accept queue has room for one connection. Further attempts are dropped.
             let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("descriptors are left");
@@ -208,10 +208,10 @@ impl Rig {
             socket.bind(&loopback.into()).and_then(|()| socket.listen(0)).expect("loopback has a free port");
             let address = socket.local_addr().ok().and_then(|address| address.as_socket()).expect("it is bound");
             let first = TcpStream::connect(address).expect("there is room for one");
-            return Deaf { address, _sockets: Some((socket, first)) };
+            return Unresponsive { address, _sockets: Some((socket, first)) };
         };
         world.link(world, |way| way.is_cut = true);
-        Deaf { address: self.address, _sockets: None }
+        Unresponsive { address: self.address, _sockets: None }
     }
 
     /// Reads exactly `count` bytes at the far end while the driver works.
@@ -257,7 +257,7 @@ impl Peer {
     }
 
     /// Shrinks the receive buffer to almost nothing.
-    pub(crate) fn take_little(&self) {
+    pub(crate) fn shrink_receive_buffer(&self) {
         let Peer::Real(stream) = self else { panic!("the simulator has no windows") };
         SockRef::from(stream).set_recv_buffer_size(32 << 10).expect("any size may be asked for");
     }

@@ -10,14 +10,14 @@ crate::on_every_driver!(
     a_fill_ends_early_with_the_peer,
     a_fill_lands_in_a_tail,
     a_large_send_waits_for_the_reader,
-    the_end_is_zero_bytes,
+    end_of_stream_reads_as_zero_bytes,
     shutdown_ends_a_pending_receive,
     a_cancelled_receive_gives_its_buffer_back,
     a_cancelled_accept_leaves_the_listener_alone,
     ids_are_good_until_closed,
     many_connections_receive_at_once,
     urgent_data_starves_no_other_connection,
-    a_released_connection_goes_on_elsewhere,
+    a_released_connection_can_be_adopted,
 );
 
 fn recv_any(rig: &mut Rig, conn: ConnId) -> Vec<u8> {
@@ -112,24 +112,24 @@ fn a_large_send_waits_for_the_reader(rig: &mut Rig) {
     assert!(bufs.len() > 1024);
     let token = rig.submit(Op::Send { conn, bufs });
     rig.linger();
-    assert!(rig.poll(token).is_none(), "nobody has read yet");
+    assert!(rig.poll(token).is_none(), "the peer has not read yet");
     assert!(rig.read_from(&peer, sent.len()) == sent, "every byte, in order");
     assert_eq!(rig.wait(token).result.expect("it was sent") as usize, sent.len());
     close(rig, conn);
 }
 
-fn the_end_is_zero_bytes(rig: &mut Rig) {
+fn end_of_stream_reads_as_zero_bytes(rig: &mut Rig) {
     let (conn, peer) = rig.connect();
     peer.write(b"last words");
     peer.close();
-    let mut heard = Vec::new();
+    let mut arrived = Vec::new();
     loop {
         match recv_any(rig, conn) {
             piece if piece.is_empty() => break,
-            piece => heard.extend(piece),
+            piece => arrived.extend(piece),
         }
     }
-    assert_eq!(heard, b"last words");
+    assert_eq!(arrived, b"last words");
     let (count, _) = rig.ok(Op::Recv { conn, into: RecvInto::Buf(Buf::with_capacity(10)) });
     assert_eq!(count, 0, "and it stays the end");
     // The other direction still works.
@@ -221,7 +221,7 @@ fn urgent_data_starves_no_other_connection(rig: &mut Rig) {
 }
 
 /// Releases a connection and adopts it under another id, as when it moves between shards.
-fn a_released_connection_goes_on_elsewhere(rig: &mut Rig) {
+fn a_released_connection_can_be_adopted(rig: &mut Rig) {
     if !rig.driver.hands_over() {
         return println!("{} does not hand connections over", rig.driver.caps().name);
     }
@@ -229,7 +229,7 @@ fn a_released_connection_goes_on_elsewhere(rig: &mut Rig) {
     let token = rig.submit(Op::Recv { conn, into: RecvInto::Any });
     rig.ok(Op::Cancel(token));
     let done = rig.wait(token);
-    assert_eq!(done.result.expect_err("it was cut short").kind(), std::io::ErrorKind::Interrupted);
+    assert_eq!(done.result.expect_err("it was cancelled").kind(), std::io::ErrorKind::Interrupted);
     peer.write(b"on the way");
     let (other, _other_peer) = rig.connect();
     let loose = rig.driver.release_conn(conn).expect("it hands over");

@@ -34,7 +34,7 @@ fn blocked_send(rig: &mut Rig) -> (ConnId, Peer, engine::io::Token) {
     let slice = Slice::copy_of(&pattern(2 << 20, 1));
     warm_up(rig, &slice);
     let (conn, peer) = rig.connect();
-    peer.take_little();
+    peer.shrink_receive_buffer();
     let token = rig.submit(Op::Send { conn, bufs: vec![slice; 32] });
     rig.linger();
     assert!(rig.poll(token).is_none());

@@ -14,7 +14,7 @@ crate::on_every_driver!(
     a_wake_ends_the_park,
     a_wake_reaches_the_shard_it_names,
     wakes_do_not_add_up,
-    no_completion_is_slept_over,
+    parking_misses_no_completion,
 );
 
 fn timers_in_order_of_time(rig: &mut Rig) {
@@ -97,7 +97,7 @@ fn wakes_do_not_add_up(rig: &mut Rig) {
 }
 
 /// Repeatedly submits far more ops than a ring has entries. A driver that slept through a completion would hang.
-fn no_completion_is_slept_over(rig: &mut Rig) {
+fn parking_misses_no_completion(rig: &mut Rig) {
     const AT_ONCE: usize = 3000;
     const PARK_MS: u64 = 60_000;
     let (file, _) = rig.open("many", OpenMode::Write);
@@ -115,6 +115,6 @@ fn no_completion_is_slept_over(rig: &mut Rig) {
         }
         assert!(done.iter().all(|done| matches!(done.result, Ok(4))), "every read found its bytes");
     }
-    assert!(rig.driver.now() < start.plus_millis(PARK_MS), "it slept until its time was over");
+    assert!(rig.driver.now() < start.plus_millis(PARK_MS), "the driver parked until its deadline");
     rig.ok(Op::Close { file });
 }

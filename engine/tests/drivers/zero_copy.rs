@@ -22,7 +22,7 @@ fn send(rig: &mut Rig, conn: ConnId) -> Token {
 /// A connection whose peer has a small receive buffer.
 fn connect(rig: &mut Rig) -> (ConnId, Peer) {
     let (conn, peer) = rig.connect();
-    peer.take_little();
+    peer.shrink_receive_buffer();
     (conn, peer)
 }
 
@@ -52,7 +52,7 @@ fn buffers_come_back_once_the_peer_has_the_bytes() {
 }
 
 #[test]
-fn a_report_of_copies_switches_it_off() {
+fn zero_copy_is_disabled_once_the_kernel_reports_a_copy() {
     with_zero_copy(|rig, conn, peer| {
         let token = send(rig, conn);
         assert!(rig.read_from(&peer, BYTES) == bytes());
@@ -103,7 +103,7 @@ fn a_driver_that_is_dropped_meanwhile_leaves_the_buffers_alone() {
         let scribbles: Vec<_> = (0..64).map(|_| Slice::from(vec![0xEE; BYTES])).collect();
         let expect = bytes();
         let got = peer.read_to_end();
-        assert!(got == expect[..got.len()], "the kernel sent somebody else's bytes");
+        assert!(got == expect[..got.len()], "the kernel sent the bytes of a reused buffer");
         drop(scribbles);
     });
 }

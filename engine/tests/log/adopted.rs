@@ -21,7 +21,7 @@ fn marker(offset: i64, producer: i64, marker: ControlRecord) -> Vec<u8> {
 }
 
 /// Key `k` has a committed value at 0 and an aborted one at 2.
-fn kafka_folder(world: &SimWorld) {
+fn write_kafka_partition(world: &SimWorld) {
     write_topic_id(world, UID);
     let first =
         [in_transaction(0, 7, "committed"), marker(1, 7, ControlRecord::Commit), in_transaction(2, 8, "aborted")];
@@ -51,7 +51,7 @@ fn markers(rig: &mut Rig, id: LogId, upto: i64) -> Vec<i64> {
 #[test]
 fn markers_are_removed_once_their_transactions_have_no_records() {
     let world = world(3);
-    kafka_folder(&world);
+    write_kafka_partition(&world);
     let (mut rig, id) = boot(&world, often()).with_log("t-0");
     let churn = |rig: &mut Rig| {
         (0..20).for_each(|n| _ = append_key(rig, id, &format!("x{n}"), Some(&[b'v'; 400])));
@@ -61,7 +61,7 @@ fn markers_are_removed_once_their_transactions_have_no_records() {
         [(8, 2, 3), (9, 4, 5)].map(|(producer_id, first, last)| AbortedTransaction { producer_id, first, last }).into();
     (0..30).for_each(|_| churn(&mut rig));
     assert!(rig.set().first_dirty_offset(id) > 5);
-    assert_eq!(markers(&mut rig, id, 6), [1, 3, 5], "readers are still told of them");
+    assert_eq!(markers(&mut rig, id, 6), [1, 3, 5], "the aborted transactions are still listed for consumers");
     rig.aborted.clear();
     rig.set().set_peers_first_dirty(id, 6);
     (0..30).for_each(|_| churn(&mut rig));
@@ -83,7 +83,7 @@ fn markers_are_removed_once_their_transactions_have_no_records() {
 #[test]
 fn a_snapshot_from_before_the_full_scan_is_discarded() {
     let world = world(4);
-    kafka_folder(&world);
+    write_kafka_partition(&world);
     let after_a_snapshot = |is_checked: bool| {
         let (mut rig, id) =
             boot(&world, LogLimits { clean_backoff_ms: None, checkpoint_ms: 1, ..often() }).with_log("t-0");
@@ -105,7 +105,7 @@ fn a_snapshot_from_before_the_full_scan_is_discarded() {
 #[test]
 fn kafkas_first_dirty_offset_does_not_rise_with_the_log() {
     let world = world(5);
-    kafka_folder(&world);
+    write_kafka_partition(&world);
     world.write_file("/data/cleaner-offset-checkpoint", b"0\n1\nt 0 1000\n").unwrap();
     let first_dirty = [0, 1].map(|_| {
         let (mut rig, id) =

@@ -143,7 +143,7 @@ fn a_truncated_suffix_can_be_rewritten() {
             rig.set().truncate_suffix(id, to);
             rig.until_truncated();
             let end = rig.set().offsets(id).end;
-            assert!(end <= to && to < end + 3, "cut to {to}, ends at {end}");
+            assert!(end <= to && to < end + 3, "truncated to {to}, ends at {end}");
             rig.events.clear();
             rig.check_whole(id);
         }
@@ -345,9 +345,9 @@ fn recovery_returns_a_snapshot_and_the_batches_after_it() {
         rig.until_durable(id);
         drop(rig);
         let rig = reboot();
-        let (snapshot, behind) = &rig.recovered["t-0"];
+        let (snapshot, later_batches) = &rig.recovered["t-0"];
         assert_eq!(snapshot.as_ref().unwrap(), &(51, b"state at 51".to_vec()));
-        assert_eq!(*behind, (51..60).collect::<Vec<i64>>());
+        assert_eq!(*later_batches, (51..60).collect::<Vec<i64>>());
         rig.shutdown();
         let rig = reboot();
         assert_eq!(rig.recovered["t-0"].1, (51..60).collect::<Vec<i64>>(), "after a clean start too");
@@ -371,8 +371,11 @@ fn a_snapshot_below_the_first_segment_is_not_returned() {
         rig.pass_and_finish(200);
         drop(rig);
         let mut rig = reboot();
-        let (snapshot, behind) = &rig.recovered["t-0"];
-        assert!(snapshot.is_none() && behind[0] > 11 && behind[0] <= 50, "{snapshot:?} {behind:?}");
+        let (snapshot, later_batches) = &rig.recovered["t-0"];
+        assert!(
+            snapshot.is_none() && later_batches[0] > 11 && later_batches[0] <= 50,
+            "{snapshot:?} {later_batches:?}"
+        );
         let id = rig.logs["t-0"];
         rig.set().write_snapshot(id, 60, b"state at 60".to_vec());
         rig.pass_and_finish(20);
@@ -400,13 +403,13 @@ fn weaker_durability_is_reported_after_the_write() {
         for durability in [Durability::None, Durability::Interval { ms: 20 }] {
             let config = LogConfig { durability, ..small() };
             let mut rig = Rig::boot(driver(), data, &config, limits());
-            let folder = format!("{}-0", if durability == Durability::None { "none" } else { "interval" });
-            let id = rig.create(&folder, config.clone());
+            let dir = format!("{}-0", if durability == Durability::None { "none" } else { "interval" });
+            let id = rig.create(&dir, config.clone());
             rig.write_many(id, 100, 1, 4000);
             rig.check_whole(id);
             rig.shutdown();
             let mut rig = Rig::boot(driver(), data, &config, limits());
-            let id = rig.logs[&folder];
+            let id = rig.logs[&dir];
             assert_eq!(rig.set().offsets(id).end, 100);
             rig.check_whole(id);
             rig.shutdown();
@@ -431,13 +434,13 @@ fn a_batch_larger_than_a_segment_and_a_chunk() {
 #[test]
 fn files_are_what_kafka_reads() {
     on_a_new_log(|mut rig, id, _| {
-        let folder = rig.data.join("t-0");
+        let dir = rig.data.join("t-0");
         rig.write_many(id, 3, 2, 1000);
         rig.shutdown();
-        let read = |name: &str| std::fs::read(folder.join(name));
+        let read = |name: &str| std::fs::read(dir.join(name));
         if let Ok(bytes) = read("00000000000000000000.log") {
             let expected = [0, 2, 4].map(|base| stored_batch(base, 2, 1000, 1000)).concat();
-            assert_eq!(bytes, expected, "batches back to back, nothing behind them");
+            assert_eq!(bytes, expected, "batches back to back, nothing after them");
             let metadata = String::from_utf8(read("partition.metadata").unwrap()).unwrap();
             assert_eq!(metadata, format!("version: 0\ntopic_id: {}\n", engine::log::base64_url(&UID)));
         }

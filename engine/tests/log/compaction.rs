@@ -28,7 +28,7 @@ pub(crate) struct Model {
     /// Records that were seen to be gone.
     gone: usize,
     /// Tombstones that were seen to be gone.
-    buried: usize,
+    tombstones_removed: usize,
 }
 
 /// A log's records as they are read, and its batches.
@@ -145,7 +145,7 @@ impl Model {
             assert!(wall >= at + RETENTION_MS, "{label}: a tombstone at {offset} went after {} ms", wall - at);
             let older = seen.records.iter().find(|(_, (k, _))| k == key);
             assert!(older.is_none(), "{label}: {key:?} was deleted at {offset} and is back: {older:?}");
-            self.buried += 1;
+            self.tombstones_removed += 1;
         }
         for (producer, last) in &self.producers {
             let there = seen.batches.iter().any(|(_, l, p)| l == last && p == producer);
@@ -242,14 +242,17 @@ fn run(seed: u64, turns: u64, kill: bool, limits: &LogLimits) -> Model {
 
 #[test]
 fn a_crash_at_any_step_loses_no_latest_value_and_restores_no_deleted_one() {
-    let (mut gone, mut buried) = (0, 0);
+    let (mut gone, mut tombstones_removed) = (0, 0);
     for seed in 0..4 {
         for turns in (20..160).step_by(23).chain([300, 500]) {
             let model = run(seed, turns, seed % 3 == 0, &often());
-            (gone, buried) = (gone + model.gone, buried + model.buried);
+            (gone, tombstones_removed) = (gone + model.gone, tombstones_removed + model.tombstones_removed);
         }
     }
-    assert!(gone > 3_000 && buried > 0, "{gone} records were compacted away, {buried} tombstones among them");
+    assert!(
+        gone > 3_000 && tombstones_removed > 0,
+        "{gone} records were compacted away, {tombstones_removed} tombstones among them"
+    );
 }
 
 #[test]
@@ -353,9 +356,9 @@ fn a_tombstone_is_retained_from_the_first_pass_that_sees_it() {
     let first = pass(&mut rig);
     assert!(!first.contains_key(&old) && first.contains_key(&tombstone), "{:?}", first.keys());
     rig.pass(1_000);
-    assert!(pass(&mut rig).contains_key(&tombstone), "its time is not over");
+    assert!(pass(&mut rig).contains_key(&tombstone), "its retention has not expired");
     rig.pass(1_000);
-    assert!(!pass(&mut rig).contains_key(&tombstone), "its time is over");
+    assert!(!pass(&mut rig).contains_key(&tombstone), "its retention has expired");
 }
 
 #[test]
@@ -395,7 +398,7 @@ fn a_changed_throttle_applies_to_a_running_pass() {
     let (_world, mut rig, id) = new_log(5, config(), limits);
     let mut model = Model::default();
     settled(&mut rig, id, &mut model, 300, 5);
-    model.check(&mut rig, id, "nobody looked");
+    model.check(&mut rig, id, "no pass has run");
     assert_eq!(model.gone, 0);
     rig.set().set_compaction_pace(&CompactionPace { backoff_ms: Some(2), ..CompactionPace::default() });
     rig.pass(2_000);
@@ -432,7 +435,7 @@ fn a_truncation_or_a_deletion_aborts_a_pass() {
         world.crash();
         let (mut rig, id) = boot(&world, often()).with_log("t-0");
         let seen = read_all(&mut rig, id);
-        assert!(seen.records.contains_key(&base), "what was appended behind the cut is there; {:?}", rig.reports);
+        assert!(seen.records.contains_key(&base), "what was appended after the truncation is there; {:?}", rig.reports);
         rig.set().delete(id);
         rig.until("deleted", |rig| rig.set().segments(id).is_empty());
     }
@@ -479,10 +482,10 @@ fn a_replicated_log_keeps_each_epochs_first_batch_and_uncommitted_records() {
 fn tombstones_stay_beyond_their_retention_while_a_replica_is_offline() {
     let (_world, mut rig, id) = new_log(7, LogConfig { delete_retention_ms: 1, ..config() }, often());
     let tombstone = append_key(&mut rig, id, "deleted", None);
-    for is_away in [true, true, false] {
-        rig.set().keep_tombstones(id, is_away);
+    for is_offline in [true, true, false] {
+        rig.set().keep_tombstones(id, is_offline);
         overwrite(&mut rig, id, 60);
-        assert_eq!(read_all(&mut rig, id).records.contains_key(&tombstone), is_away);
+        assert_eq!(read_all(&mut rig, id).records.contains_key(&tombstone), is_offline);
     }
 }
 

@@ -28,7 +28,7 @@ fn written(clean: bool) -> SimWorld {
 }
 
 /// The log says which batch is bad, serves the others, and takes no appends.
-fn check_rot(world: &SimWorld, bad: i64) {
+fn check_corruption(world: &SimWorld, bad: i64) {
     let (mut rig, id) = boot(world).with_log("t-0");
     assert_eq!(rig.set().offsets(id).end, 100, "{:?}", rig.reports);
     for at in (0..100).filter(|&at| at != bad) {
@@ -45,7 +45,7 @@ fn check_rot(world: &SimWorld, bad: i64) {
 fn a_flipped_bit_below_the_recovery_point_is_reported_and_never_served() {
     let world = written(false);
     world.flip_bit("/data/t-0/00000000000000000065.log", 10_500, 3).unwrap();
-    check_rot(&world, 75);
+    check_corruption(&world, 75);
     let (mut rig, id) = boot(&world).with_log("t-0");
     assert_eq!(rig.reports, ["ReadOnly byte 10000, offset 75: the checksum does not match"]);
     assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable));
@@ -56,7 +56,7 @@ fn a_flipped_bit_in_a_sealed_segment_is_found_by_the_read() {
     for clean in [false, true] {
         let world = written(clean);
         world.flip_bit("/data/t-0/00000000000000000000.log", 30_100, 0).unwrap();
-        check_rot(&world, 30);
+        check_corruption(&world, 30);
     }
 }
 
@@ -64,9 +64,9 @@ fn a_flipped_bit_in_a_sealed_segment_is_found_by_the_read() {
 #[test]
 fn no_flipped_header_bit_is_served() {
     let world = written(true);
-    let sound = world.read_file("/data/t-0/00000000000000000000.log").unwrap();
+    let intact = world.read_file("/data/t-0/00000000000000000000.log").unwrap();
     for bit in 0..17 * 8 {
-        let mut bad = sound.clone();
+        let mut bad = intact.clone();
         bad[30_000 + bit / 8] ^= 1 << (bit % 8);
         world.write_file("/data/t-0/00000000000000000000.log", &bad).unwrap();
         let (mut rig, id) = boot(&world).with_log("t-0");
@@ -106,12 +106,12 @@ fn no_flipped_header_bit_below_the_recovery_point_truncates_later_batches() {
     .into_iter()
     .enumerate()
     {
-        let sound = world.read_file(path).unwrap();
+        let intact = world.read_file(path).unwrap();
         let end = begins + count;
         for (bad, phase) in [(begins + 5, at), (end - 1, at + 2)] {
             let header = 1000 * (bad - begins) as usize;
             for bit in (phase..61 * 8).step_by(4) {
-                let mut bytes = sound.clone();
+                let mut bytes = intact.clone();
                 bytes[header + bit / 8] ^= 1 << (bit % 8);
                 world.write_file(path, &bytes).unwrap();
                 let (mut rig, id) = boot(&world).with_log("t-0");
@@ -138,14 +138,14 @@ fn no_flipped_header_bit_below_the_recovery_point_truncates_later_batches() {
 
 #[test]
 fn a_flipped_last_batch_is_found_at_a_clean_start() {
-    for (at, said) in
+    for (at, reason) in
         [(34_500, "the checksum does not match"), (34_007, "base offset"), (34_015, "leader epoch 6, expected 7")]
     {
         let world = written(true);
         world.flip_bit("/data/t-0/00000000000000000065.log", at, 0).unwrap();
         let (mut rig, id) = boot(&world).with_log("t-0");
         let [report] = &rig.reports[..] else { panic!("{:?}", rig.reports) };
-        assert!(report.starts_with("ReadOnly byte 34000, offset 99: ") && report.contains(said), "{report}");
+        assert!(report.starts_with("ReadOnly byte 34000, offset 99: ") && report.contains(reason), "{report}");
         assert_eq!(rig.set().offsets(id).end, 100);
         assert_eq!(rig.append(id, 1, 100), Err(AppendError::Unwritable));
         assert!(matches!(rig.fetch(id, 99, 500), Err(ReadError::Corrupt { .. })));
@@ -196,8 +196,8 @@ fn either_identity_file_restores_the_other() {
     for name in ["partition.metadata", "ringlog.origin"] {
         let world = written(true);
         let path = format!("/data/t-0/{name}");
-        let sound = world.read_file(&path).unwrap();
-        for bit in 0..sound.len() * 8 {
+        let intact = world.read_file(&path).unwrap();
+        for bit in 0..intact.len() * 8 {
             world.flip_bit(&path, bit as u64 / 8, bit as u8 % 8).unwrap();
             let (mut rig, id) = boot(&world).with_log("t-0");
             assert_eq!(rig.uids["t-0"], UID, "{name} bit {bit}");
@@ -205,7 +205,7 @@ fn either_identity_file_restores_the_other() {
             let [report] = &rig.reports[..] else { panic!("{name} bit {bit}: {:?}", rig.reports) };
             assert!(report.starts_with("Rebuild"), "{name} bit {bit}: {report}");
             rig.shutdown();
-            assert_eq!(world.read_file(&path).unwrap(), sound, "{name} bit {bit} is mended");
+            assert_eq!(world.read_file(&path).unwrap(), intact, "{name} bit {bit} is repaired");
         }
     }
 }
@@ -312,7 +312,7 @@ fn a_log_that_kafka_closed_cleanly_is_never_truncated() {
             assert_eq!(verify(&rig.fetch(id, 4, 500).unwrap()), [(4, 4)]);
         }
         if is_closed && bit == 8 * 500 {
-            assert_eq!(verify(&rig.fetch(id, 9, 500).unwrap()), [(9, 9)], "what is behind it counts");
+            assert_eq!(verify(&rig.fetch(id, 9, 500).unwrap()), [(9, 9)], "the batches after it are served");
         }
     }
 }

@@ -20,7 +20,7 @@ struct Model {
 
 impl Model {
     /// An empty log whose batches can be distinguished from this one's.
-    fn anew(&self) -> Model {
+    fn emptied(&self) -> Model {
         Model { serial: self.serial, ..Model::default() }
     }
 
@@ -28,22 +28,22 @@ impl Model {
         self.batches.last().map_or(0, |&(_, last, _)| last + 1)
     }
 
-    fn cut(&mut self, end: i64) {
+    fn truncate(&mut self, end: i64) {
         self.batches.retain(|&(_, last, _)| last < end);
         self.durable = self.durable.min(end);
     }
 
     /// Applies those of `events` that concern `log`.
-    fn learn(&mut self, log: LogId, events: &[StorageEvent]) {
+    fn apply_events(&mut self, log: LogId, events: &[StorageEvent]) {
         for event in events {
             match *event {
                 StorageEvent::Durable { id, upto, .. } if id == log => self.durable = upto,
                 StorageEvent::LogStartAdvanced { id, start, .. } if id == log => self.start = start,
                 StorageEvent::Truncated { id, end, .. } if id == log => {
                     self.truncating = None;
-                    self.cut(end);
+                    self.truncate(end);
                 }
-                StorageEvent::NonDurableDropped { id, from, .. } if id == log => self.cut(from),
+                StorageEvent::NonDurableDropped { id, from, .. } if id == log => self.truncate(from),
                 _ => {}
             }
         }
@@ -52,8 +52,8 @@ impl Model {
     /// Checks a recovered log, and truncates the model to its end.
     fn check(&mut self, rig: &mut Rig, id: LogId, label: &str) {
         let offsets = rig.set().offsets(id);
-        let promised = self.truncating.map_or(self.durable, |to| self.durable.min(to - 3));
-        assert!(offsets.end >= promised, "{label}: durable {promised}, recovered {offsets:?} {:?}", rig.reports);
+        let durable_min = self.truncating.map_or(self.durable, |to| self.durable.min(to - 3));
+        assert!(offsets.end >= durable_min, "{label}: durable {durable_min}, recovered {offsets:?} {:?}", rig.reports);
         assert!(offsets.start <= self.start.max(0) + 100_000, "{label}: start");
         let mut seen = Vec::new();
         let mut at = offsets.start;
@@ -85,7 +85,7 @@ impl Model {
         assert!(seen.len() <= known.len(), "{label}: {} batches, {} were appended", seen.len(), known.len());
         assert!(rig.reports.iter().all(|report| !report.contains("ReadOnly")), "{label}: {:?}", rig.reports);
         self.truncating = None;
-        self.cut(offsets.end);
+        self.truncate(offsets.end);
         self.durable = offsets.end;
     }
 }
@@ -108,7 +108,7 @@ fn work(rig: &mut Rig, ids: &[LogId], models: &mut [Model], rng: &mut Rng, turns
         rig.turn();
         let events = std::mem::take(&mut rig.events);
         for (&id, model) in ids.iter().zip(models.iter_mut()) {
-            model.learn(id, &events);
+            model.apply_events(id, &events);
         }
     }
 }
@@ -156,7 +156,7 @@ pub(crate) fn run(seed: u64, turns: u64, logs: usize, limits: &LogLimits, end: f
                 Some(&id) => model.check(&mut rig, id, &label),
                 None => {
                     assert_eq!(model.durable, 0, "{label}: the whole log is gone");
-                    *model = model.anew();
+                    *model = model.emptied();
                 }
             }
         }

@@ -34,9 +34,9 @@ fn is_named(world: &SimWorld, partition: i32) -> bool {
     world.read_file(format!("/data/t-{partition}/partition.metadata")).is_ok()
 }
 
-fn assert_recovered(rig: &mut Rig, folder: &str, end: i64) {
-    let id = *rig.logs.get(folder).unwrap_or_else(|| panic!("{folder} is gone"));
-    assert_eq!((rig.set().offsets(id).end, rig.set().is_unwritable(id)), (end, false), "{folder}: {:?}", rig.reports);
+fn assert_recovered(rig: &mut Rig, dir_name: &str, end: i64) {
+    let id = *rig.logs.get(dir_name).unwrap_or_else(|| panic!("{dir_name} is gone"));
+    assert_eq!((rig.set().offsets(id).end, rig.set().is_unwritable(id)), (end, false), "{dir_name}: {:?}", rig.reports);
     rig.check_whole(id);
 }
 
@@ -274,7 +274,7 @@ fn an_acknowledged_first_batch_survives_any_failure_to_create_its_log() {
         rig.pass(3000);
         world.faults(|faults| faults.end_all());
         let is_unwritable = rig.set().is_unwritable(id);
-        assert!(!is_unwritable || errno == libc::EIO, "a shortage passes: {kind:?} {nth}");
+        assert!(!is_unwritable || errno == libc::EIO, "a shortage is transient: {kind:?} {nth}");
         if !is_unwritable {
             rig.write(id, 1, 300);
         }

@@ -32,7 +32,7 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             world.faults(|faults| faults.fail_nth(kind, nth, EIO));
             fill(&mut rig, bad, 150);
             rig.pass(100);
-            let promised = rig.set().offsets(bad).durable;
+            let acknowledged = rig.set().offsets(bad).durable;
             let unwritable = rig.events.iter().any(|event| matches!(event, StorageEvent::Unwritable { .. }));
             if unwritable {
                 assert_eq!(rig.append(bad, 1, 100), Err(AppendError::Unwritable), "{kind:?} {nth}");
@@ -42,7 +42,11 @@ fn the_nth_op_fails_and_nothing_durable_is_lost() {
             rig.write(good, 1, 100);
             let mut rig = rig.restart_after(SimWorld::crash, &world);
             let after = rig.logs.get("bad-0").map_or(0, |&id| rig.set.as_ref().unwrap().offsets(id).end);
-            assert!(after >= promised, "{kind:?} {nth}: durable {promised}, recovered {after} {:?}", rig.reports);
+            assert!(
+                after >= acknowledged,
+                "{kind:?} {nth}: durable {acknowledged}, recovered {after} {:?}",
+                rig.reports
+            );
             if let Some(&id) = rig.logs.get("bad-0") {
                 rig.check_whole(id);
                 rig.write(id, 1, 100);
@@ -92,7 +96,7 @@ fn a_log_resumes_after_a_full_disk_without_a_restart() {
         rig.pass(3000);
         assert_eq!(rig.append(a, 1, 100), Err(AppendError::Exhausted(Shortage::DiskSpace)), "still full");
         world.faults(|faults| faults.capacity = 64 << 20);
-        rig.until_event("healing", |event| *event == StorageEvent::AppendsResumed { id: a });
+        rig.until_event("appends to resume", |event| *event == StorageEvent::AppendsResumed { id: a });
         assert_eq!(fill(&mut rig, a, 100), None);
         rig.until_durable(a);
         rig.check_whole(a);
@@ -155,7 +159,7 @@ fn a_write_that_finds_no_space_is_a_full_disk_too() {
     let durable = rig.set().offsets(id).durable;
     world.faults(|faults| faults.fail_nth(OpKind::WriteV, 1, ENOSPC));
     fill(&mut rig, id, 10);
-    rig.until_event("healing", |event| matches!(event, StorageEvent::AppendsResumed { .. }));
+    rig.until_event("appends to resume", |event| matches!(event, StorageEvent::AppendsResumed { .. }));
     assert!(rig.set().offsets(id).end >= durable);
     assert_eq!(fill(&mut rig, id, 30), None);
     rig.until_durable(id);

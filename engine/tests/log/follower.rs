@@ -27,17 +27,17 @@ fn offer(rig: &mut Rig, id: LogId, bytes: &[u8]) -> Result<(), FollowerAppendErr
     rig.set().append_as_follower(id, &BatchView::parse(bytes).unwrap().0).map(drop)
 }
 
-fn follow(rig: &mut Rig, id: LogId, places: &[OffsetAndEpoch]) {
-    places.iter().for_each(|&place| offer(rig, id, &batch(place, 200)).unwrap());
+fn follow(rig: &mut Rig, id: LogId, batches: &[OffsetAndEpoch]) {
+    batches.iter().for_each(|&offset_and_epoch| offer(rig, id, &batch(offset_and_epoch, 200)).unwrap());
     rig.until_durable(id);
 }
 
 /// Every batch of the log, each compared with the bytes that its offset and epoch imply.
 fn held(rig: &mut Rig, id: LogId) -> Vec<OffsetAndEpoch> {
     rig.map_batches(id, |view| {
-        let place = (view.base_offset(), view.leader_epoch());
-        assert!(view.bytes() == batch(place, view.size_bytes()), "{place:?}");
-        place
+        let offset_and_epoch = (view.base_offset(), view.leader_epoch());
+        assert!(view.bytes() == batch(offset_and_epoch, view.size_bytes()), "{offset_and_epoch:?}");
+        offset_and_epoch
     })
 }
 
@@ -49,10 +49,10 @@ fn boot(world: &SimWorld) -> (Rig, LogId) {
 }
 
 /// A log of these batches, all covered by a checkpoint.
-fn log_of(seed: u64, places: &[OffsetAndEpoch]) -> (SimWorld, Rig, LogId) {
+fn log_of(seed: u64, batches: &[OffsetAndEpoch]) -> (SimWorld, Rig, LogId) {
     let world = world(seed);
     let (mut rig, id) = boot(&world);
-    follow(&mut rig, id, places);
+    follow(&mut rig, id, batches);
     rig.pass(100);
     (world, rig, id)
 }
@@ -68,21 +68,21 @@ fn findings(rig: &mut Rig) -> usize {
     rig.run(async move { engine::log::verify(&io, &data).await }).unwrap().findings.len()
 }
 
-/// Stops the process after each turn of `cut`, by a power cut and by a kill. The recovered log must be a prefix of the
-/// original that reaches at least `keeps`, or have the start and end `done`. Batches that are then appended must
+/// Stops the process after each turn of `truncate`, by a power cut and by a kill. The recovered log must be a prefix
+/// of the original that reaches at least `keeps`, or have the start and end `done`. Batches that are then appended must
 /// survive a power cut.
 fn at_every_step(
     make: impl Fn(u64) -> (SimWorld, Rig, LogId),
-    cut: impl Fn(&mut Rig, LogId),
+    truncate: impl Fn(&mut Rig, LogId),
     keeps: i64,
     done: (i64, i64),
 ) {
     for seed in 0..1000 {
         let (world, mut rig, id) = make(seed);
         let (start, before) = (rig.set().offsets(id).start, held(&mut rig, id));
-        cut(&mut rig, id);
+        truncate(&mut rig, id);
         rig.turns(seed / 2);
-        let was_told = rig.has_truncated();
+        let was_reported = rig.has_truncated();
         if seed % 2 == 0 {
             world.crash()
         } else {
@@ -91,7 +91,7 @@ fn at_every_step(
         drop(rig);
         let (mut rig, id) = boot(&world);
         let (offsets, mut found) = (rig.set().offsets(id), held(&mut rig, id));
-        let is_half_done = !was_told && offsets.start == start && offsets.end >= keeps;
+        let is_half_done = !was_reported && offsets.start == start && offsets.end >= keeps;
         assert!(is_half_done || (offsets.start, offsets.end) == done, "seed {seed}: {offsets:?}");
         assert!(before.starts_with(&found), "seed {seed}: {found:?}");
         let others = [(offsets.end, 9), (offsets.end + 1, 9)];
@@ -99,11 +99,11 @@ fn at_every_step(
         found.extend(others);
         let (mut rig, id) = after_power_cut(&world, rig);
         assert_eq!((held(&mut rig, id), findings(&mut rig)), (found, 0), "seed {seed}");
-        if was_told {
+        if was_reported {
             return;
         }
     }
-    panic!("the cut never ended");
+    panic!("the truncation never completed");
 }
 
 #[test]
@@ -122,9 +122,9 @@ fn batches_keep_their_offsets_and_epochs_on_every_driver() {
 fn a_gap_costs_neither_a_segment_nor_a_flush() {
     let cost = |stride: i64| {
         let (world, mut rig, id) = log_of(1, &[(1000, 1)]);
-        let places: Vec<OffsetAndEpoch> = (1..=1000).map(|n| (1000 + n * stride, 1)).collect();
+        let batches: Vec<OffsetAndEpoch> = (1..=1000).map(|n| (1000 + n * stride, 1)).collect();
         let before = world.completions();
-        places.chunks(100).for_each(|fetched| follow(&mut rig, id, fetched));
+        batches.chunks(100).for_each(|fetched| follow(&mut rig, id, fetched));
         (rig.set().segments(id).len(), world.completions() - before)
     };
     let (without, with) = (cost(1), cost(7));
@@ -145,10 +145,10 @@ fn only_a_gap_creates_the_gaps_file() {
 #[test]
 fn invalid_batches_are_rejected_without_effect() {
     let (_world, mut rig, id) = log_of(1, &BATCHES[..4]);
-    let mut spoilt = batch((30, 3), 200);
-    spoilt[100] ^= 1;
+    let mut corrupt = batch((30, 3), 200);
+    corrupt[100] ^= 1;
     for (bytes, error) in [
-        (spoilt, FollowerAppendError::Checksum),
+        (corrupt, FollowerAppendError::Checksum),
         (batch((20, 3), 200), FollowerAppendError::BelowEnd { got: 20, end: 21 }),
         (batch((30, 2), 200), FollowerAppendError::OlderEpoch { got: 2, last: 3 }),
     ] {
@@ -177,9 +177,9 @@ fn a_torn_base_offset_is_never_accepted() {
 
 #[test]
 fn a_corrupt_base_offset_below_the_checkpoint_is_not_served() {
-    let places = [(10, 1), (20, 1), (30, 1)];
+    let batches = [(10, 1), (20, 1), (30, 1)];
     for (at, bit) in (0..3).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
-        let (world, rig, _) = log_of(1, &places);
+        let (world, rig, _) = log_of(1, &batches);
         world.flip_bit("/data/t-0/00000000000000000000.log", at * 200 + 7, bit).unwrap();
         let (mut rig, id) = after_power_cut(&world, rig);
         assert!(matches!(rig.fetch(id, 0, 1 << 20), Err(ReadError::Corrupt { .. })), "batch {at}, bit {bit}");
@@ -204,10 +204,10 @@ fn compaction_does_not_checksum_a_corrupt_header_as_valid() {
     let path = "/data/t-0/00000000000000000000.log";
     // Offset 20 becomes 22, which fits its gap.
     world.flip_bit(path, 207, 1).unwrap();
-    let rotten = world.read_file(path).unwrap();
+    let corrupted = world.read_file(path).unwrap();
     rig.set().set_config(id, LogConfig { compact_policy: true, ..small() });
     rig.pass(200);
-    assert!(world.read_file(path).unwrap() == rotten);
+    assert!(world.read_file(path).unwrap() == corrupted);
     world.flip_bit(path, 207, 1).unwrap();
     rig.pass(5_000);
     assert_eq!(held(&mut rig, id), [(20, 1), (31, 1), (1 << 40, 1)]);
@@ -224,7 +224,7 @@ fn a_missing_segment_is_not_mistaken_for_a_gap() {
 #[test]
 fn an_epoch_ends_where_either_log_says() {
     // The log start, an epoch and its end offset on the leader; then the expected start, end and last epoch.
-    for (start, epoch, told_end, expected) in [
+    for (start, epoch, leader_end, expected) in [
         (0, 1, 999, (0, 11, Some(1))),
         (0, 2, 999, (0, 11, Some(1))),
         (0, 3, 25, (0, 21, Some(3))),
@@ -236,12 +236,12 @@ fn an_epoch_ends_where_either_log_says() {
     ] {
         let (world, mut rig, id) = log_of(1, &BATCHES[..6]);
         rig.set().advance_log_start(id, start);
-        rig.set().truncate_to_epoch_end(id, epoch, told_end).unwrap();
+        rig.set().truncate_to_epoch_end(id, epoch, leader_end).unwrap();
         rig.until_truncated();
         let (mut rig, id) = after_power_cut(&world, rig);
         let (offsets, last) =
             (rig.set().offsets(id), rig.set().epochs(id).unwrap().entries().last().map(|last| last.0));
-        assert_eq!((offsets.start, offsets.end, last), expected, "epoch {epoch} ends at {told_end}");
+        assert_eq!((offsets.start, offsets.end, last), expected, "epoch {epoch} ends at {leader_end}");
     }
 }
 
@@ -270,8 +270,8 @@ fn full_truncation_survives_a_crash_at_every_step() {
 
 /// Compacted here, too: of the keys 0, 1 and 2 the newest records stay.
 fn compacted(seed: u64) -> (SimWorld, Rig, LogId) {
-    let places = [(0, 1), (1, 1), (10, 1), (11, 1), (12, 1), (22, 1), (1 << 40, 1), (1 << 41, 1)];
-    let (world, mut rig, id) = log_of(seed, &places);
+    let batches = [(0, 1), (1, 1), (10, 1), (11, 1), (12, 1), (22, 1), (1 << 40, 1), (1 << 41, 1)];
+    let (world, mut rig, id) = log_of(seed, &batches);
     rig.set().set_config(id, LogConfig { compact_policy: true, ..small() });
     rig.pass(200);
     assert_eq!(held(&mut rig, id), [(10, 1), (11, 1), (22, 1), (1 << 40, 1), (1 << 41, 1)]);
@@ -297,17 +297,17 @@ fn kafkas_log(seed: u64) -> (SimWorld, Rig, LogId) {
 
 #[test]
 fn a_power_cut_leaves_no_hole_in_an_adopted_log() {
-    let places = [(0, 1), (50, 1), (51, 1), (60, 1)];
+    let batches = [(0, 1), (50, 1), (51, 1), (60, 1)];
     for seed in 0..80 {
         let (world, mut rig, id) = kafkas_log(seed);
         rig.pass(100);
-        offer(&mut rig, id, &batch(places[2], 200)).unwrap();
-        offer(&mut rig, id, &batch(places[3], 200)).unwrap();
+        offer(&mut rig, id, &batch(batches[2], 200)).unwrap();
+        offer(&mut rig, id, &batch(batches[3], 200)).unwrap();
         rig.turns(seed / 3);
         let (mut rig, id) = after_power_cut(&world, rig);
         let found = held(&mut rig, id);
-        assert!(places.starts_with(&found), "seed {seed}: {found:?}");
-        follow(&mut rig, id, &places[found.len()..]);
+        assert!(batches.starts_with(&found), "seed {seed}: {found:?}");
+        follow(&mut rig, id, &batches[found.len()..]);
     }
 }
 
@@ -341,8 +341,8 @@ fn a_read_from_a_gap_finds_a_batch_that_is_not_written_yet() {
 
 #[test]
 fn full_truncation_completes_despite_a_shortage_at_any_step() {
-    for (places, nth) in [&BATCHES[..3], &[]].into_iter().flat_map(|places| (1..=4).map(move |nth| (places, nth))) {
-        let (world, mut rig, id) = log_of(1, places);
+    for (batches, nth) in [&BATCHES[..3], &[]].into_iter().flat_map(|batches| (1..=4).map(move |nth| (batches, nth))) {
+        let (world, mut rig, id) = log_of(1, batches);
         world.faults(|faults| faults.fail_nth(OpKind::Open, nth, libc::EMFILE));
         rig.set().truncate_fully_and_start_at(id, 77).unwrap();
         rig.until_truncated();
@@ -370,12 +370,12 @@ fn an_append_after_a_gap_survives_a_shortage_at_any_step() {
 /// As a recycled file may hold it, in the value of an old record.
 #[test]
 fn recovery_truncates_a_gap_in_a_segment_that_began_without_one() {
-    let places = [(1 << 40, 1), ((1 << 40) + 1, 1)];
-    let (world, rig, _) = log_of(1, &places);
+    let batches = [(1 << 40, 1), ((1 << 40) + 1, 1)];
+    let (world, rig, _) = log_of(1, &batches);
     world.crash();
     drop(rig);
-    let bytes = [batch(places[1], 200), batch(((1 << 40) + 9, 1), 200)].concat();
-    world.write_file(format!("/data/t-0/{:020}.log", places[1].0), &bytes).unwrap();
+    let bytes = [batch(batches[1], 200), batch(((1 << 40) + 9, 1), 200)].concat();
+    world.write_file(format!("/data/t-0/{:020}.log", batches[1].0), &bytes).unwrap();
     let (mut rig, id) = boot(&world);
-    assert_eq!(held(&mut rig, id), places);
+    assert_eq!(held(&mut rig, id), batches);
 }

@@ -107,18 +107,18 @@ fn a_log_that_switches_off_fsync_can_be_truncated_while_it_has_journal_records()
     assert!(rig.has_truncated());
 }
 
-/// Cuts the power while the journal has records, and lets `spoil` make the next startup fail. The function that it
-/// returns undoes that, and a second startup must then find all records.
-fn check_spoilt_start<Mend: FnOnce(&SimWorld)>(seed: u64, spoil: impl FnOnce(&SimWorld) -> Mend) {
+/// Cuts the power while the journal has records, and lets `inject_fault` make the next startup fail. The function
+/// that it returns undoes that, and a second startup must then find all records.
+fn check_failed_startup<Undo: FnOnce(&SimWorld)>(seed: u64, inject_fault: impl FnOnce(&SimWorld) -> Undo) {
     let config = LogConfig { preallocate: true, segment_bytes: 1 << 20, ..small() };
     let (world, _rig, _) = warmed_up(seed, &config, roomy(limits()), 3);
     world.crash();
     assert!(has_journal(&world));
-    let mend = spoil(&world);
-    let _spoilt = Rig::try_boot(Box::new(world.restart()), Path::new(DATA), &config, limits());
+    let undo = inject_fault(&world);
+    let _failed = Rig::try_boot(Box::new(world.restart()), Path::new(DATA), &config, limits());
     world.kill();
     world.faults(|faults| faults.end_all());
-    mend(&world);
+    undo(&world);
     let mut rig = Rig::simulated(&world, &config, limits());
     for id in logs(&mut rig, &config) {
         assert_eq!(rig.set().offsets(id).end, 120, "seed {seed}");
@@ -128,11 +128,11 @@ fn check_spoilt_start<Mend: FnOnce(&SimWorld)>(seed: u64, spoil: impl FnOnce(&Si
 #[test]
 fn a_read_error_at_startup_keeps_the_journal() {
     for nth in 1..=12 {
-        check_spoilt_start(nth, |world| {
+        check_failed_startup(nth, |world| {
             world.faults(|faults| faults.fail_nth(OpKind::List, nth, libc::EIO));
             |_| ()
         });
-        check_spoilt_start(nth, |world| {
+        check_failed_startup(nth, |world| {
             world.faults(|faults| faults.set_odds(Chance::ReadError, 300_000));
             |_| ()
         });
@@ -141,7 +141,7 @@ fn a_read_error_at_startup_keeps_the_journal() {
 
 #[test]
 fn a_directory_without_a_topic_id_at_startup_keeps_the_journal() {
-    check_spoilt_start(1, |world| {
+    check_failed_startup(1, |world| {
         let name = world.read_file("/data/t-1/partition.metadata").unwrap();
         world.remove_file("/data/t-1/partition.metadata").unwrap();
         world.remove_file("/data/t-1/ringlog.origin").unwrap();
@@ -186,7 +186,7 @@ fn a_log_can_be_truncated_after_its_journal_has_failed() {
     rig.pass(100);
     assert!(!has_journal(&world));
     rig.set().truncate_suffix(ids[1], 30);
-    rig.until_event("the cut", |event| matches!(event, StorageEvent::Truncated { end: 30, .. }));
+    rig.until_event("the truncation", |event| matches!(event, StorageEvent::Truncated { end: 30, .. }));
     world.crash();
     let mut rig = Rig::simulated(&world, &config, limits());
     let ends: Vec<i64> = logs(&mut rig, &config).into_iter().map(|id| rig.set().offsets(id).end).collect();
@@ -216,7 +216,10 @@ fn a_truncation_does_not_wait_for_a_journal_that_an_unwritable_log_keeps_full() 
     for &id in &others {
         rig.set().truncate_suffix(id, 1);
         rig.pass(100);
-        assert!(rig.set().is_unwritable(id) || rig.append(id, 1, 300).is_ok(), "it is truncated, or its owner is told");
+        assert!(
+            rig.set().is_unwritable(id) || rig.append(id, 1, 300).is_ok(),
+            "it is truncated, or its owner is notified"
+        );
     }
     assert!(rig.set().is_unwritable(others[39]));
 }

@@ -193,7 +193,7 @@ fn recovery_keeps_an_idle_logs_preallocated_space_if_it_is_zeroed() {
     for end in 3..6 {
         world.kill();
         (rig, id) = start();
-        assert_eq!((len(), rig.set().offsets(id)), (Some(reserved), at(0, end)), "nothing was cut");
+        assert_eq!((len(), rig.set().offsets(id)), (Some(reserved), at(0, end)), "nothing was truncated");
         rig.check_whole(id);
         rig.write(id, 1, 100);
         rig.pass(100);
@@ -202,7 +202,7 @@ fn recovery_keeps_an_idle_logs_preallocated_space_if_it_is_zeroed() {
     world.kill();
     world.flip_bit(segment, 8000, 3).unwrap();
     (rig, id) = start();
-    assert_eq!(len(), Some(600), "it was cut");
+    assert_eq!(len(), Some(600), "it was truncated");
     rig.check_whole(id);
     // A segment that a clean shutdown has trimmed is truncated again before it grows, which clears its last block.
     rig.shutdown();

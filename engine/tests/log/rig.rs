@@ -38,7 +38,7 @@ pub(crate) struct Rig {
     pub(crate) logs: BTreeMap<String, LogId>,
     /// Whether the test has corrupted a file. If not, the scrubber must find nothing.
     pub(crate) tolerates_damage: bool,
-    /// What recovery said of each log.
+    /// Recovery's reports on each log.
     pub(crate) reports: Vec<String>,
     /// Topic ids, by directory name.
     pub(crate) uids: BTreeMap<String, [u8; 16]>,
@@ -134,8 +134,8 @@ impl Rig {
         let mut rig = Rig::empty(io.clone(), LogSet::new(io, limits.clone(), 0, dirs), data, config, limits);
 
         // A crash has left this directory without a topic id. The node creates such a log again.
-        let is_somebodys = |log: &RecoveredLog| log.uid != [0; 16] || !log.segments().is_empty();
-        logs.into_iter().filter(is_somebodys).for_each(|log| rig.adopt(log, config));
+        let is_in_use = |log: &RecoveredLog| log.uid != [0; 16] || !log.segments().is_empty();
+        logs.into_iter().filter(is_in_use).for_each(|log| rig.adopt(log, config));
         Ok(rig)
     }
 
@@ -191,18 +191,18 @@ impl Rig {
     }
 
     fn adopt(&mut self, mut log: RecoveredLog, config: &LogConfig) {
-        let folder = log.name.dir.file_name().unwrap().to_string_lossy().into_owned();
+        let dir_name = log.name.dir.file_name().unwrap().to_string_lossy().into_owned();
         self.reports.extend(log.report.iter().map(|repair| format!("{:?} {}", repair.action, repair.reason)));
-        self.uids.insert(folder.clone(), log.uid);
-        let behind = log.batches_after_snapshot.iter().map(|batch| batch.header.base_offset).collect();
-        self.recovered.insert(folder.clone(), (log.snapshot.take(), behind));
+        self.uids.insert(dir_name.clone(), log.uid);
+        let later_batches = log.batches_after_snapshot.iter().map(|batch| batch.header.base_offset).collect();
+        self.recovered.insert(dir_name.clone(), (log.snapshot.take(), later_batches));
         let id = self.set().add_recovered(log, config.clone());
-        self.logs.insert(folder, id);
+        self.logs.insert(dir_name, id);
     }
 
     /// The rig together with the id of a log that it recovered.
-    pub(crate) fn with_log(self, folder: &str) -> (Rig, LogId) {
-        let id = self.logs[folder];
+    pub(crate) fn with_log(self, dir_name: &str) -> (Rig, LogId) {
+        let id = self.logs[dir_name];
         (self, id)
     }
 
@@ -210,19 +210,19 @@ impl Rig {
         self.set.as_mut().unwrap()
     }
 
-    pub(crate) fn create(&mut self, folder: &str, config: LogConfig) -> LogId {
-        self.create_partition(folder, 0, config)
+    pub(crate) fn create(&mut self, dir_name: &str, config: LogConfig) -> LogId {
+        self.create_partition(dir_name, 0, config)
     }
 
-    pub(crate) fn create_partition(&mut self, folder: &str, partition: i32, config: LogConfig) -> LogId {
-        let name = LogName { dir: self.data.join(folder) };
+    pub(crate) fn create_partition(&mut self, dir_name: &str, partition: i32, config: LogConfig) -> LogId {
+        let name = LogName { dir: self.data.join(dir_name) };
         self.set().create(name, UID, partition, config, 0)
     }
 
     /// The log `t-{partition}` that was recovered, or else a new one.
     pub(crate) fn find_or_create(&mut self, partition: i32, config: &LogConfig) -> LogId {
-        let folder = format!("t-{partition}");
-        self.logs.get(&folder).copied().unwrap_or_else(|| self.create_partition(&folder, partition, config.clone()))
+        let dir_name = format!("t-{partition}");
+        self.logs.get(&dir_name).copied().unwrap_or_else(|| self.create_partition(&dir_name, partition, config.clone()))
     }
 
     /// One turn of the loop.
@@ -237,7 +237,7 @@ impl Rig {
         self.set().poll(now, wall);
         while let Some(event) = self.set().poll_storage_event() {
             let is_damage = matches!(event, StorageEvent::CorruptionFound { .. });
-            assert!(self.tolerates_damage || !is_damage, "nobody spoilt anything: {event:?}");
+            assert!(self.tolerates_damage || !is_damage, "the test corrupted nothing: {event:?}");
             if let StorageEvent::CompactionDue { id } = event {
                 let terms = CompactionTerms {
                     upto: i64::MAX,
@@ -264,7 +264,7 @@ impl Rig {
             }
             self.turn();
         }
-        panic!("waited in vain for {what}; events {:?}", self.events);
+        panic!("timed out waiting for {what}; events {:?}", self.events);
     }
 
     pub(crate) fn until_durable(&mut self, id: LogId) {
@@ -385,14 +385,14 @@ impl Rig {
         seen
     }
 
-    /// What `look` returns for each batch from the log's start to its end.
-    pub(crate) fn map_batches<T>(&mut self, id: LogId, look: impl Fn(&BatchView<'_>) -> T) -> Vec<T> {
+    /// What `map_batch` returns for each batch from the log's start to its end.
+    pub(crate) fn map_batches<T>(&mut self, id: LogId, map_batch: impl Fn(&BatchView<'_>) -> T) -> Vec<T> {
         let (mut at, mut seen) = (self.set().offsets(id).start, Vec::new());
         while at < self.set().offsets(id).end {
             let slices = self.fetch(id, at, 1 << 20).unwrap_or_else(|error| panic!("reading {at}: {error}"));
             assert!(!slices.is_empty(), "nothing at {at}");
             for view in slices.iter().flat_map(|slice| iter_batches(slice)).map(Result::unwrap) {
-                seen.push(look(&view));
+                seen.push(map_batch(&view));
                 at = view.next_offset();
             }
         }
@@ -497,7 +497,7 @@ pub(crate) fn verify(slices: &[Slice]) -> Vec<(i64, i64)> {
             let base = view.base_offset();
             let wrong =
                 view.body().iter().enumerate().find(|&(at, &byte)| byte != content(base ^ view.max_timestamp(), at));
-            assert!(wrong.is_none(), "batch {base} holds somebody else's bytes at {wrong:?}");
+            assert!(wrong.is_none(), "batch {base} holds foreign bytes at {wrong:?}");
             assert_eq!(view.leader_epoch(), 7, "the epoch was patched");
             seen.push((base, view.last_offset()));
         }
@@ -511,8 +511,8 @@ pub(crate) fn on_every_driver(test: impl Fn(&dyn Fn() -> Box<dyn Driver>, &Path)
     let world = world(1);
     test(&|| Box::new(world.restart()), Path::new("/data"));
 
-    let folder = tempfile::tempdir().unwrap();
-    test(&|| Box::new(engine::io::posix::PosixDriver::new().unwrap()), folder.path());
+    let temp = tempfile::tempdir().unwrap();
+    test(&|| Box::new(engine::io::posix::PosixDriver::new().unwrap()), temp.path());
 
     if !skips::require(skips::Need::IoUring) {
         return;
@@ -522,8 +522,8 @@ pub(crate) fn on_every_driver(test: impl Fn(&dyn Fn() -> Box<dyn Driver>, &Path)
             Box::new(GlommioDriver::new().unwrap())
         }];
     for ring in rings {
-        let folder = tempfile::tempdir().unwrap();
-        test(ring, folder.path());
+        let temp = tempfile::tempdir().unwrap();
+        test(ring, temp.path());
     }
 }
 

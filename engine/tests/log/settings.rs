@@ -5,8 +5,8 @@ use engine::io::Op;
 use engine::log::{Durability, LogConfig, LogId, LogLimits, StorageEvent};
 
 /// Bytes of each segment's file, oldest first.
-fn file_lengths(rig: &mut Rig, folder: &str) -> Vec<u64> {
-    let (io, path) = (rig.io.clone(), rig.data.join(folder));
+fn file_lengths(rig: &mut Rig, dir_name: &str) -> Vec<u64> {
+    let (io, path) = (rig.io.clone(), rig.data.join(dir_name));
     let entries = rig.run(async move {
         let done = io.call(Op::List { path, entries: Vec::new() }).await;
         let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
@@ -54,7 +54,7 @@ fn a_segment_is_rolled_when_an_index_of_kafkas_would_be_full() {
         assert_eq!(batches(&mut rig, rising), [10, 10, 10, 7], "a restart knows how full they are");
         rig.set().set_config(rising, LogConfig { segment_index_bytes: 60, ..config.clone() });
         rig.append_at(rising, 1, 1000, 3000).unwrap();
-        assert_eq!(batches(&mut rig, rising), [10, 10, 10, 7, 1], "a smaller bound counts at once");
+        assert_eq!(batches(&mut rig, rising), [10, 10, 10, 7, 1], "a smaller limit applies at once");
         rig.check_whole(rising);
         rig.shutdown();
     });
@@ -64,26 +64,26 @@ fn a_segment_is_rolled_when_an_index_of_kafkas_would_be_full() {
 fn preallocate_reserves_the_whole_segment_and_later_trims_it() {
     on_every_driver(|driver, data| {
         for durability in [Durability::Fsync, Durability::None] {
-            let folder = if durability == Durability::Fsync { "t-0" } else { "u-0" };
+            let dir_name = if durability == Durability::Fsync { "t-0" } else { "u-0" };
             let mut rig = Rig::boot(driver(), data, &small(), limits());
             let config = LogConfig { segment_bytes: 256 << 10, preallocate: true, durability, ..small() };
-            let id = rig.create(folder, config.clone());
+            let id = rig.create(dir_name, config.clone());
             rig.write(id, 1, 1000);
-            assert_eq!(file_lengths(&mut rig, folder), [256 << 10]);
+            assert_eq!(file_lengths(&mut rig, dir_name), [256 << 10]);
             rig.append_many(id, 270, 1, 1000);
             rig.until_event("the first segment to be closed", |event| {
                 matches!(event, StorageEvent::SegmentSealed { .. })
             });
             rig.until_durable(id);
-            assert_eq!(file_lengths(&mut rig, folder), [262_000, 256 << 10], "{durability:?}");
+            assert_eq!(file_lengths(&mut rig, dir_name), [262_000, 256 << 10], "{durability:?}");
             rig.shutdown();
 
             let mut rig = Rig::boot(driver(), data, &config, limits());
-            let id = rig.logs[folder];
+            let id = rig.logs[dir_name];
             assert_eq!((rig.set().offsets(id).end, rig.reports.len()), (271, 0), "{:?}", rig.reports);
-            assert_eq!(file_lengths(&mut rig, folder), [262_000, 9_000], "a clean stop closes, too");
+            assert_eq!(file_lengths(&mut rig, dir_name), [262_000, 9_000], "a clean stop closes, too");
             rig.append(id, 1, 1000).unwrap();
-            rig.until("its space", |rig| file_lengths(rig, folder) == [262_000, 256 << 10]);
+            rig.until("its space", |rig| file_lengths(rig, dir_name) == [262_000, 256 << 10]);
             rig.check_whole(id);
             rig.shutdown();
         }

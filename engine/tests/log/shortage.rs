@@ -8,7 +8,7 @@ use engine::io::sim::{OpKind, SimFaults, SimWorld};
 use engine::log::{Durability, LogConfig, LogId, LogLimits, Read, ReadError, StorageEvent};
 use libc::{EDQUOT, EMFILE, ENFILE, ENOMEM, ENOSPC};
 
-const PASSING: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
+const TRANSIENT_ERRORS: [i32; 5] = [ENOMEM, ENFILE, EMFILE, ENOSPC, EDQUOT];
 
 fn boot(world: &SimWorld, limits: LogLimits) -> Rig {
     Rig::simulated(world, &small(), limits)
@@ -28,7 +28,7 @@ fn try_all(rig: &mut Rig, ids: &[LogId], rounds: usize) {
         for &id in ids {
             match rig.append(id, 1, 900 + round * 37 % 3000) {
                 Ok(_) | Err(AppendError::Exhausted(_) | AppendError::Busy) => {}
-                Err(refused) => panic!("{id:?} refuses for good: {refused}; {:?}", rig.events),
+                Err(refused) => panic!("{id:?} refuses permanently: {refused}; {:?}", rig.events),
             }
         }
         rig.turn();
@@ -69,7 +69,7 @@ fn survives_a_crash(world: &SimWorld, mut rig: Rig, names: &[&str], case: &str) 
 
 #[test]
 fn a_log_resumes_after_any_shortage_without_a_restart() {
-    for code in PASSING {
+    for code in TRANSIENT_ERRORS {
         for journal_flushes_min in [2, u32::MAX] {
             let case = format!("errno {code}, journal from {journal_flushes_min} flushes on");
             let world = world(code as u64);
@@ -195,7 +195,7 @@ fn retention_frees_disk_space() {
     assert!((1..=8 + ids.len()).contains(&kept), "{kept} files wait for later segments");
     assert!(world.used_bytes() < before / 3, "{} of {before} bytes are still there", world.used_bytes());
     rig.pass(10_000);
-    assert_eq!(spares(&world), 0, "logs that rest need none");
+    assert_eq!(spares(&world), 0, "idle logs need none");
     everything_works(&mut rig, &ids, "after retention");
 }
 
@@ -321,7 +321,7 @@ fn retention_makes_room_on_a_full_disk() {
     rig.pass(2_000);
     assert_eq!(rig.append(new, 1, 100), Err(AppendError::Exhausted(Shortage::DiskSpace)));
     rig.set().set_config(old, LogConfig { retention_bytes: 64 << 10, ..small() });
-    rig.until_event("healing", |event| *event == StorageEvent::AppendsResumed { id: new });
+    rig.until_event("appends to resume", |event| *event == StorageEvent::AppendsResumed { id: new });
     everything_works(&mut rig, &[new], "after retention");
     survives_a_crash(&world, rig, &["old-1", "new-2"], "full disk");
 }

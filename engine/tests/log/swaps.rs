@@ -9,7 +9,7 @@ use engine::log::{LogConfig, LogId, LogLimits};
 use records::batch::BatchBuilder;
 
 /// A partition directory as Kafka leaves it before compaction: four segments of two batches each, all with one key.
-fn kafka_folder(world: &SimWorld) -> Vec<Vec<u8>> {
+fn write_kafka_partition(world: &SimWorld) -> Vec<Vec<u8>> {
     let batch = |offset: i64| {
         let mut builder = BatchBuilder::new().position(offset, 7);
         builder.append(1000 + offset, Some(b"k"), Some(&[offset as u8; 50]), &[]);
@@ -44,13 +44,13 @@ fn offsets_after(world: &SimWorld) -> (Vec<i64>, Vec<String>, bool) {
 fn kafkas_interrupted_swap_is_finished_or_undone() {
     let with = |files: &[(&str, i64, Vec<u8>)]| {
         let world = world(6);
-        kafka_folder(&world);
+        write_kafka_partition(&world);
         for (suffix, base, bytes) in files {
             world.write_file(segment(*base, suffix), bytes).unwrap();
         }
         offsets_after(&world)
     };
-    let batches = kafka_folder(&world(6));
+    let batches = write_kafka_partition(&world(6));
     // The segments at 2 and 4 became one, of which one record is left.
     let compacted = batches[5].clone();
     let (seen, reports, read_only) = with(&[(".swap", 2, compacted.clone()), (".cleaned", 6, batches[6].clone())]);
@@ -62,16 +62,16 @@ fn kafkas_interrupted_swap_is_finished_or_undone() {
     assert_eq!((seen, read_only), ((0..8).collect(), false), "a split that was not finished: {reports:?}");
     let torn = compacted[..compacted.len() - 9].to_vec();
     let (seen, reports, read_only) = with(&[(".swap", 2, torn)]);
-    assert_eq!((seen, read_only), ((0..8).collect(), true), "rot: {reports:?}");
+    assert_eq!((seen, read_only), ((0..8).collect(), true), "corrupt: {reports:?}");
 }
 
 #[test]
 fn recovery_finishes_a_swap_that_was_interrupted_at_any_step() {
-    let batches = kafka_folder(&world(7));
+    let batches = write_kafka_partition(&world(7));
     let compacted = batches[5].clone();
     for gone in [false, true] {
         let world = world(7);
-        kafka_folder(&world);
+        write_kafka_partition(&world);
         world.write_file(segment(2, ".swap"), &compacted).unwrap();
         if gone {
             world.remove_file(segment(4, "")).unwrap();
@@ -88,7 +88,7 @@ fn recovery_finishes_a_swap_that_was_interrupted_at_any_step() {
 #[test]
 fn a_corrupt_swap_after_a_finished_one_leaves_the_log_readable() {
     let world = world(7);
-    let batches = kafka_folder(&world);
+    let batches = write_kafka_partition(&world);
     world.write_file(segment(2, ".swap"), &batches[5]).unwrap();
     world.write_file(segment(6, ".swap"), &batches[7][..batches[7].len() - 9]).unwrap();
     let (seen, reports, read_only) = offsets_after(&world);

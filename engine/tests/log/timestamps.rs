@@ -34,13 +34,13 @@ fn a_timestamp_is_found_whatever_the_batch_header_claims() {
             for ms in [0, 7] {
                 let task = rig.set().lookup_timestamp(id, first_ms(batch) + ms);
                 let hit = rig.run(task).unwrap().unwrap();
-                assert_eq!(hit.base_offset, 3 * batch, "batch {batch}, {ms} ms behind its first record");
+                assert_eq!(hit.base_offset, 3 * batch, "batch {batch}, {ms} ms after its first record");
             }
         }
     });
 }
 
-/// A consumer that is told "no such offset" seeks to the end, and skips the records.
+/// A consumer that gets "no such offset" seeks to the end, and skips the records.
 #[test]
 fn a_lookup_in_an_unreadable_segment_is_an_error() {
     let (world, mut rig, id) = new_log(1, small(), unscrubbed());

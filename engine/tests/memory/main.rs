@@ -4,7 +4,7 @@
 //! One test, because the allocator counts for the whole process.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a broken set-up should fail its test")]
-#![allow(dead_code, reason = "the rig of the log tests has more doors than are opened here")]
+#![allow(dead_code, reason = "the rig of the log tests has helpers that these tests do not use")]
 
 mod counting;
 mod replay;
@@ -61,16 +61,16 @@ fn fill(rig: &mut Rig, logs: usize, batches: usize) {
 /// The bytes held by `logs` logs of `batches` batches each: after writing them, and after a restart.
 fn held(logs: usize, batches: usize) -> [usize; 2] {
     // Use tmpfs if available. The counts are the same, and thousands of flushes cost nothing there.
-    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let temp = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let before = alive();
-    let mut rig = boot(folder.path());
+    let mut rig = boot(temp.path());
     fill(&mut rig, logs, batches);
     settle(&mut rig);
     let written = alive() - before;
     drop(rig);
     engine::mem::trim();
     let before = alive();
-    let mut rig = boot(folder.path());
+    let mut rig = boot(temp.path());
     settle(&mut rig);
     [written, alive() - before]
 }
@@ -78,8 +78,8 @@ fn held(logs: usize, batches: usize) -> [usize; 2] {
 /// Retention empties every log in one pass. Each deletion waits for a checkpoint, which has an entry per log, so a
 /// checkpoint per deletion would add up to gigabytes with ten thousand logs.
 fn retention_of_all_at_once() {
-    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-    let mut rig = Rig::boot(Box::new(PosixDriver::new().unwrap()), folder.path(), &config(), limits());
+    let temp = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let mut rig = Rig::boot(Box::new(PosixDriver::new().unwrap()), temp.path(), &config(), limits());
     fill(&mut rig, MANY, 1);
     settle(&mut rig);
     let ids: Vec<_> = (0..MANY as u32).map(LogId).collect();
@@ -92,7 +92,7 @@ fn retention_of_all_at_once() {
     assert!(peak / MANY < 32 << 10, "{} bytes a log at a time", peak / MANY);
 }
 
-fn an_idle_log_holds_little_more_than_its_begun_block() {
+fn an_idle_log_holds_little_more_than_its_partial_block() {
     for batches in [1, 10] {
         let (few, many) = (held(FEW, batches), held(MANY, batches));
         let [written, found] = [0, 1].map(|at| (many[at] - few[at]) / (MANY - FEW));
@@ -108,6 +108,6 @@ fn an_idle_log_holds_little_more_than_its_begun_block() {
 #[test]
 fn memory_is_bounded_for_retention_idle_logs_and_a_replay() {
     retention_of_all_at_once();
-    an_idle_log_holds_little_more_than_its_begun_block();
+    an_idle_log_holds_little_more_than_its_partial_block();
     replay::a_replay_holds_a_small_part_of_its_journal();
 }

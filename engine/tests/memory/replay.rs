@@ -44,17 +44,17 @@ fn write_crashed(io: &Io, data: &Path) {
 }
 
 pub(crate) fn a_replay_holds_a_small_part_of_its_journal() {
-    let folder = tempfile::tempdir().unwrap();
+    let temp = tempfile::tempdir().unwrap();
     let io = Io::new(Box::new(PosixDriver::new().unwrap()));
-    write_crashed(&io, folder.path());
+    write_crashed(&io, temp.path());
 
-    let (task_io, data) = (io.clone(), folder.path().to_owned());
+    let (task_io, data) = (io.clone(), temp.path().to_owned());
     let scan = async move { scan_data_dir_within(&task_io, &data, WINDOW).await.map_err(|error| error.to_string()) };
     let peak = peak_of(|| drop(block_on(&io, usize::MAX, scan).unwrap()));
     assert!(peak < 24 << 20, "{peak} bytes for a journal of 62 MiB");
     io.abandon_tasks();
 
-    let rig = Rig::boot(Box::new(PosixDriver::new().unwrap()), folder.path(), &small(), LogLimits::default());
+    let rig = Rig::boot(Box::new(PosixDriver::new().unwrap()), temp.path(), &small(), LogLimits::default());
     let (mut rig, id) = rig.with_log("t-0");
     assert_eq!(rig.set().offsets(id).end as u64, REGIONS * BLOCKS_PER_REGION);
 }

@@ -75,7 +75,7 @@ fn two(seed: u64) -> [Node; 2] {
     [Node::new(world), Node::new(other)]
 }
 
-/// Lets the machines work until the one of this number has done `token`.
+/// Runs all machines until the one at index `at` has completed `token`.
 fn wait(nodes: &mut [Node], at: usize, token: Token) -> OpCompletion {
     for _ in 0..1_000_000 {
         if let Some(done) = nodes[at].take(token) {
@@ -125,7 +125,7 @@ fn each_machine_has_a_disk_and_a_clock_of_its_own() {
     b.jump_wall(5000);
     assert_eq!(b.wall_ms() - a.wall_ms(), 5000);
     a.advance(Duration::from_secs(1));
-    assert_eq!(a.now(), b.now(), "time is everybody's");
+    assert_eq!(a.now(), b.now(), "all machines share the monotonic clock");
     b.crash();
     assert!(a.is_alive(0) && !a.is_alive(1));
     assert_ne!(a.address(), b.address());
@@ -145,7 +145,7 @@ fn bytes_keep_their_order_whatever_is_lost() {
         let token = nodes[0].submit(Op::CloseConn { conn: from });
         ok(&mut nodes, 0, token);
         let end = nodes[1].fill(to, 10);
-        assert_eq!(ok(&mut nodes, 1, end), 0, "the end comes behind them");
+        assert_eq!(ok(&mut nodes, 1, end), 0, "the end of the stream follows the data");
     }
 }
 
@@ -169,14 +169,14 @@ fn a_partition_holds_everything_back_until_it_is_over() {
 }
 
 #[test]
-fn who_is_not_there_is_told_apart() {
+fn a_closed_port_and_an_unreachable_host_fail_differently() {
     let mut nodes = two(4);
     let closed = SocketAddr::new(nodes[1].machine.address(), 1);
     let token = nodes[0].connect(closed, 10_000);
     assert_eq!(failed(&mut nodes, 0, token), ErrorKind::ConnectionRefused);
     let token = nodes[0].connect(SocketAddr::from(([10, 9, 9, 9], PORT)), 10_000);
     assert_eq!(failed(&mut nodes, 0, token), ErrorKind::HostUnreachable);
-    // The loopback address is each machine's own: nobody listens there.
+    // The loopback address is each machine's own, and has no listener.
     let token = nodes[0].connect(SocketAddr::from(([127, 0, 0, 1], PORT)), 10_000);
     assert_eq!(failed(&mut nodes, 0, token), ErrorKind::ConnectionRefused);
 }
@@ -196,7 +196,7 @@ fn a_killed_process_is_noticed_and_a_power_cut_is_not() {
     ok(&mut nodes, 0, unread);
     nodes[0].machine.advance(Duration::from_secs(1));
     nodes[1].machine.kill();
-    assert_eq!(failed(&mut nodes, 0, fill), ErrorKind::ConnectionReset, "it was told something and never heard it");
+    assert_eq!(failed(&mut nodes, 0, fill), ErrorKind::ConnectionReset, "it died with unread data");
 
     nodes[1] = Node::new(nodes[1].machine.clone());
     let [from, _] = connected(&mut nodes);
@@ -204,15 +204,15 @@ fn a_killed_process_is_noticed_and_a_power_cut_is_not() {
     nodes[1].machine.crash();
     let address = nodes[1].address();
     let connect = nodes[0].connect(address, 5000);
-    assert_eq!(failed(&mut nodes, 0, connect), ErrorKind::TimedOut, "without power nobody refuses");
-    assert!(nodes[0].take(fill).is_none(), "and nobody says goodbye");
+    assert_eq!(failed(&mut nodes, 0, connect), ErrorKind::TimedOut, "a machine without power refuses no connection");
+    assert!(nodes[0].take(fill).is_none(), "and closes none");
     // Once it is back it knows nothing of that connection.
     nodes[1] = Node::new(nodes[1].machine.clone());
     nodes[0].send(from, b"are you there?");
     assert_eq!(failed(&mut nodes, 0, fill), ErrorKind::ConnectionReset);
 }
 
-/// Numbered datagrams that arrive over this way, in the order in which they do.
+/// The numbered datagrams that arrive over a link with this `change`, in order of arrival.
 fn datagrams(seed: u64, change: impl FnOnce(&mut engine::io::sim::SimLink)) -> Vec<u8> {
     let mut nodes = two(seed);
     nodes[0].machine.link(&nodes[1].machine, change);
@@ -221,28 +221,28 @@ fn datagrams(seed: u64, change: impl FnOnce(&mut engine::io::sim::SimLink)) -> V
     let numbers: Vec<u8> = (0..200).collect();
     nodes[0].submit(Op::UdpSend { socket: from, datagrams: what, bufs: vec![Slice::copy_of(&numbers)] });
     nodes[0].machine.advance(Duration::from_secs(1));
-    let mut heard = Vec::new();
+    let mut arrived = Vec::new();
     loop {
         let buf = Buf::with_capacity(DATAGRAM_ROOM);
         let token = nodes[1].submit(Op::UdpRecv { socket: to, buf, datagrams: None });
-        let Some(done) = nodes[1].take(token) else { return heard };
+        let Some(done) = nodes[1].take(token) else { return arrived };
         let Op::UdpRecv { buf, datagrams: Some(what), .. } = done.op else { panic!("{:?} came back", done.op) };
         assert_eq!((what.peer, what.local, what.each), (nodes[0].address(), Some(nodes[1].machine.address()), 1));
-        heard.extend_from_slice(buf.as_slice());
+        arrived.extend_from_slice(buf.as_slice());
     }
 }
 
 #[test]
-fn datagrams_overtake_each_other_and_some_are_lost_or_doubled() {
+fn datagrams_are_reordered_lost_and_duplicated() {
     let all: BTreeSet<u8> = (0..200).collect();
-    let heard = datagrams(1, |_| {});
-    assert_eq!((heard.len(), heard.iter().copied().collect::<BTreeSet<_>>()), (200, all.clone()));
-    assert!(!heard.is_sorted(), "each takes its own time");
-    let heard = datagrams(2, |way| way.lost_ppm = 300_000);
-    assert!((100..180).contains(&heard.len()), "{} of 200", heard.len());
-    let heard = datagrams(3, |way| way.doubled_ppm = 300_000);
-    assert!((220..300).contains(&heard.len()), "{} of 200", heard.len());
-    assert_eq!(heard.into_iter().collect::<BTreeSet<_>>(), all);
+    let arrived = datagrams(1, |_| {});
+    assert_eq!((arrived.len(), arrived.iter().copied().collect::<BTreeSet<_>>()), (200, all.clone()));
+    assert!(!arrived.is_sorted(), "each has its own latency");
+    let arrived = datagrams(2, |way| way.lost_ppm = 300_000);
+    assert!((100..180).contains(&arrived.len()), "{} of 200", arrived.len());
+    let arrived = datagrams(3, |way| way.doubled_ppm = 300_000);
+    assert!((220..300).contains(&arrived.len()), "{} of 200", arrived.len());
+    assert_eq!(arrived.into_iter().collect::<BTreeSet<_>>(), all);
     assert!(datagrams(4, |way| way.is_cut = true).is_empty());
 }
 

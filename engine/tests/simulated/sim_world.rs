@@ -82,7 +82,7 @@ fn what_was_synced_survives_and_the_rest_may_not() {
 }
 
 #[test]
-fn a_name_needs_its_folder_synced() {
+fn a_new_file_is_durable_only_once_its_directory_is_synced() {
     let survives = |synced: bool, seed: u64| {
         let world = SimWorld::new(seed);
         world.write_file("/data/other", b"").expect("an empty disk takes it");
@@ -116,7 +116,7 @@ fn a_killed_process_loses_nothing_that_completed() {
 }
 
 #[test]
-fn a_failed_sync_is_not_made_good_by_the_next() {
+fn a_later_sync_does_not_recover_the_data_of_a_failed_one() {
     let lost = (0..50).any(|seed| {
         let (world, mut driver, file) = with_file(seed);
         ok(&mut driver, write(file, 0, b'n', 1));
@@ -139,7 +139,7 @@ fn the_nth_op_fails_once() {
 }
 
 #[test]
-fn a_full_disk_heals() {
+fn a_full_disk_accepts_writes_once_space_is_freed() {
     let (world, mut driver, file) = with_file(1);
     world.faults(|faults| faults.capacity = 2 * BLOCK as u64);
     ok(&mut driver, write(file, BLOCK as u64, b'a', 1));
@@ -156,7 +156,7 @@ fn a_full_disk_heals() {
 }
 
 #[test]
-fn bits_rot_where_told() {
+fn flip_bit_corrupts_the_given_bit() {
     let (world, _driver, _) = with_file(1);
     world.flip_bit("/data/f", 1000, 3).expect("the file is there");
     let bytes = world.read_file("/data/f").expect("it is there");

@@ -39,7 +39,7 @@ fn a_reader_that_a_snapshot_overtakes_before_its_first_record_gets_the_snapshot(
     let (_dir, _engine, partition) = open_new();
     partition.append("event").wait().unwrap();
     for _ in 0..50 {
-        // The first poll asks for the end offset. Unless the shard answers at once, the fetch follows the truncation.
+        // The first poll asks for the end offset. Unless the shard responds at once, the fetch follows the truncation.
         let mut reader = partition.read(Start::Earliest);
         let is_waiting = pin!(reader.recv()).poll(&mut Context::from_waker(Waker::noop())).is_pending();
 

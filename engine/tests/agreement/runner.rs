@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 /// The timeout of one operation, in turns of at most a millisecond.
 const TURNS_MAX: u32 = 60_000;
 
-pub(crate) struct Hands {
+pub(crate) struct Runner {
     driver: Box<dyn Driver>,
     root: PathBuf,
     slots: [Option<FileId>; SLOTS],
     next: u64,
 }
 
-impl Hands {
-    pub(crate) fn new(driver: Box<dyn Driver>, root: impl Into<PathBuf>) -> Hands {
-        Hands { driver, root: root.into(), slots: [None; SLOTS], next: 0 }
+impl Runner {
+    pub(crate) fn new(driver: Box<dyn Driver>, root: impl Into<PathBuf>) -> Runner {
+        Runner { driver, root: root.into(), slots: [None; SLOTS], next: 0 }
     }
 
     fn run(&mut self, op: Op) -> OpCompletion {
@@ -55,7 +55,7 @@ impl Hands {
                 self.slots[*slot] = Some(FileId(count));
                 format!("ok: {len} bytes")
             }
-            (Op::Read { buf, .. }, _) => format!("ok: {count} bytes: {}", in_runs(buf.as_slice())),
+            (Op::Read { buf, .. }, _) => format!("ok: {count} bytes: {}", run_length_encode(buf.as_slice())),
             (Op::List { entries, .. }, _) => format!("ok: {entries:?}"),
             (Op::WriteV { .. }, _) => format!("ok: {count} bytes"),
             _ => "ok".to_owned(),
@@ -97,28 +97,28 @@ impl Hands {
 }
 
 /// Run-length encodes bytes as text.
-fn in_runs(bytes: &[u8]) -> String {
+fn run_length_encode(bytes: &[u8]) -> String {
     let runs = bytes.chunk_by(|one, next| one == next);
     runs.map(|run| format!("{}x{:02x} ", run.len(), run[0])).collect()
 }
 
 /// The contents of a real directory tree, named as on the simulated disk.
-pub(crate) fn see(root: &Path) -> Seen {
+pub(crate) fn read_tree(root: &Path) -> Seen {
     let mut seen = Seen::new();
     let sim_root = PathBuf::from(crate::SIM_ROOT);
     if root.is_dir() {
         seen.insert(sim_root.clone(), None);
-        look(root, &sim_root, &mut seen);
+        read_tree_into(root, &sim_root, &mut seen);
     }
     seen
 }
 
-fn look(folder: &Path, name: &Path, seen: &mut Seen) {
-    for entry in std::fs::read_dir(folder).expect("it is a folder") {
+fn read_tree_into(dir: &Path, name: &Path, seen: &mut Seen) {
+    for entry in std::fs::read_dir(dir).expect("it is a directory") {
         let path = entry.expect("it is readable").path();
         let name = name.join(path.file_name().expect("it has a name"));
         if path.is_dir() {
-            look(&path, &name, seen);
+            read_tree_into(&path, &name, seen);
             seen.insert(name, None);
         } else {
             seen.insert(name, Some(std::fs::read(&path).expect("it is readable")));
@@ -127,18 +127,18 @@ fn look(folder: &Path, name: &Path, seen: &mut Seen) {
 }
 
 /// The same for a simulated disk, from what it lists.
-pub(crate) fn see_simulated(world: &SimWorld) -> Seen {
+pub(crate) fn read_simulated_tree(world: &SimWorld) -> Seen {
     let mut seen = Seen::new();
-    let mut driver = Hands::new(Box::new(world.driver()), "/");
-    let mut folders = vec![PathBuf::from(crate::SIM_ROOT)];
-    while let Some(folder) = folders.pop() {
-        let done = driver.run(Op::List { path: folder.clone(), entries: Vec::new() });
+    let mut driver = Runner::new(Box::new(world.driver()), "/");
+    let mut dirs = vec![PathBuf::from(crate::SIM_ROOT)];
+    while let Some(dir) = dirs.pop() {
+        let done = driver.run(Op::List { path: dir.clone(), entries: Vec::new() });
         let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
-        seen.insert(folder.clone(), None);
+        seen.insert(dir.clone(), None);
         for entry in entries {
-            let path = folder.join(&entry.name);
+            let path = dir.join(&entry.name);
             if entry.is_dir {
-                folders.push(path);
+                dirs.push(path);
             } else {
                 let bytes = world.read_file(&path).expect("it was listed");
                 seen.insert(path, Some(bytes));

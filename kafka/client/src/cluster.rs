@@ -117,12 +117,12 @@ impl Client {
             include_cluster_authorized_operations: false,
             include_topic_authorized_operations: false,
         };
-        let answer = match self.any(&request) {
+        let reply = match self.any(&request) {
             // The lost connection has been dropped, so a second attempt can reach another broker.
             Err(Error::Lost { .. }) if self.has_several_brokers() => self.any(&request)?,
-            answer => answer?,
+            reply => reply?,
         };
-        let response = answer.read();
+        let response = reply.read();
         Error::check(response.error_code, None, || "metadata".to_owned())?;
         let cluster = Cluster::new(&response);
         self.brokers = cluster.brokers.iter().map(|broker| (broker.id, broker.address.clone())).collect_map();

@@ -108,10 +108,10 @@ fn fetch_api_versions(mut connection: Connection, deadline: Instant, timeout: Du
     loop {
         let left = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         let versioned_request = if version == 0 { ApiVersionsRequest::default() } else { request.clone() };
-        let answer = connection
+        let reply = connection
             .request_in_version(&versioned_request, version, left)
             .map_err(|error| handshake_failure(error, timeout))?;
-        let response = answer.read();
+        let response = reply.read();
         // A broker that does not support this version responds in version 0, so the request is repeated in that
         // version.
         if response.error_code == ErrorCode::UnsupportedVersion.code() && version > 0 {

@@ -96,11 +96,11 @@ impl Connection {
     ) -> Result<Answer<Q>, Error> {
         let in_flight = InFlight { key: Q::KEY, version, correlation_id: self.next_correlation_id };
         let frame = self.frame(&in_flight, request)?;
-        let mut answer = None;
+        let mut reply = None;
         self.exchange(Q::KEY, frame, timeout, &mut |frame| {
-            Ok(answer.insert(Answer::new(&in_flight, frame)?).throttled())
+            Ok(reply.insert(Answer::new(&in_flight, frame)?).throttled())
         })?;
-        Ok(answer.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
+        Ok(reply.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
     }
 
     /// Sends a frame, and reads frames until `accept` takes one as the response and returns its throttle time.

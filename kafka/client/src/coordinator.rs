@@ -34,8 +34,8 @@ impl Client {
     ) -> Result<T, Error> {
         self.retrying(|client| {
             let coordinator = client.coordinator(kind, key)?;
-            let answer = client.broker(coordinator, request)?;
-            let response = answer.read();
+            let reply = client.broker(coordinator, request)?;
+            let response = reply.read();
             read(&response)
         })
     }
@@ -48,8 +48,8 @@ impl Client {
             key_type: kind as i8,
             coordinator_keys: if batched { vec![key.into()] } else { Vec::new() },
         };
-        let answer = self.any(&request)?;
-        let response = answer.read();
+        let reply = self.any(&request)?;
+        let response = reply.read();
         let what = || format!("the coordinator of `{key}`");
         let (code, message, id, host, port) = match response.coordinators.first() {
             Some(found) => (found.error_code, found.error_message.as_deref(), found.node_id, &found.host, found.port),

@@ -77,8 +77,8 @@ impl Client {
     pub fn fetch(&mut self, leader: i32, from: &[FetchFrom<'_>], limits: &FetchLimits) -> Result<Vec<Fetched>, Error> {
         let request = fetch_request(from, limits);
         let timeout = limits.max_wait + self.settings().request_timeout;
-        let answer = self.broker_within(leader, &request, timeout)?;
-        let response = answer.read();
+        let reply = self.broker_within(leader, &request, timeout)?;
+        let response = reply.read();
         Error::check(response.error_code, None, || "fetch".to_owned())?;
         Ok(Fetched::all(&response))
     }

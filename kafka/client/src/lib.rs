@@ -178,9 +178,9 @@ impl Client {
         request: &Q,
         codes: impl Fn(&Q::Response<'_>) -> Vec<i16>,
     ) -> Result<Answer<Q>, Error> {
-        let answer = self.any(request)?;
-        if !codes(&answer.read()).contains(&ErrorCode::NotController.code()) {
-            return Ok(answer);
+        let reply = self.any(request)?;
+        if !codes(&reply.read()).contains(&ErrorCode::NotController.code()) {
+            return Ok(reply);
         }
         let controller = self.metadata(Topics::None)?.controller;
         self.broker(controller, request)
@@ -248,12 +248,12 @@ impl Client {
         version_max: i16,
         custom_timeout: Option<Duration>,
     ) -> Result<Answer<Q>, Error> {
-        let (mut answer, timeout) = (None, custom_timeout.unwrap_or(self.settings.request_timeout));
+        let (mut reply, timeout) = (None, custom_timeout.unwrap_or(self.settings.request_timeout));
         let awaited = custom_timeout.is_none().then_some(Q::KEY);
         self.exchange(broker, awaited, &mut |connection| {
-            connection.request_up_to(request, version_max, timeout).map(|it| answer = Some(it))
+            connection.request_up_to(request, version_max, timeout).map(|it| reply = Some(it))
         })?;
-        Ok(answer.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
+        Ok(reply.unwrap_or_else(|| unreachable!("the exchange stored its answer")))
     }
 
     /// Runs `send_request` on the connection to `broker`, or to any broker. Reports progress if the `awaited` response

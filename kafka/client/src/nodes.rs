@@ -70,8 +70,8 @@ impl Client {
     /// Sends ApiVersions to the node at `address`, on a separate connection.
     pub fn hello(&self, address: &Address) -> Result<NodeInfo, Error> {
         let request = crate::api_versions_request("ringlog");
-        let answer = self.open_connection(address)?.request(&request, self.settings.connect_timeout)?;
-        let response = answer.read();
+        let reply = self.open_connection(address)?.request(&request, self.settings.connect_timeout)?;
+        let response = reply.read();
         Ok(NodeInfo {
             program: if response.ringlog == 0 { Program::Kafka } else { Program::Ringlog },
             is_joining: response.ringlog == 1,
@@ -105,12 +105,12 @@ impl Client {
     /// Lists the brokers or the controllers, depending on [`endpoints`](Self::endpoints).
     pub fn nodes(&mut self) -> Result<Nodes, Error> {
         let knows_fenced = self.bootstrap_connection()?.version_for::<DescribeClusterRequest>()? >= 2;
-        let answer = self.any(&DescribeClusterRequest {
+        let reply = self.any(&DescribeClusterRequest {
             include_cluster_authorized_operations: false,
             endpoint_type: self.endpoints as i8,
             include_fenced_brokers: knows_fenced && self.endpoints == Endpoints::Brokers,
         })?;
-        let response = answer.read();
+        let response = reply.read();
         Error::check(response.error_code, response.error_message.as_deref(), || self.home.to_string())?;
         let all = response.brokers.iter().map(|row| Broker {
             id: row.broker_id,
@@ -133,17 +133,17 @@ impl Client {
             message: Some("no controller is active; a majority of the voters must run".to_owned()),
         };
         self.retrying(|client| {
-            let answer = match client.endpoints {
+            let reply = match client.endpoints {
                 Endpoints::Brokers => client.any(request)?,
                 Endpoints::Controllers => match client.nodes()?.controller {
                     id if client.brokers.contains_key(&id) => client.broker(id, request)?,
                     _ => return Err(none(ErrorCode::NotController)),
                 },
             };
-            let code = ErrorCode::try_from(code(&answer.read()));
+            let code = ErrorCode::try_from(code(&reply.read()));
             match code {
                 Ok(code @ (ErrorCode::NotController | ErrorCode::NotLeaderOrFollower)) => Err(none(code)),
-                _ => Ok(answer),
+                _ => Ok(reply),
             }
         })
     }

@@ -143,9 +143,9 @@ fn request_offsets(
         topics: topics.collect(),
         timeout_ms: client.settings().request_timeout_ms(),
     };
-    let answer = client.broker(leader, &request)?;
+    let reply = client.broker(leader, &request)?;
     let mut found = Vec::new();
-    for topic in answer.read().topics {
+    for topic in reply.read().topics {
         for it in &topic.partitions {
             found.push(FoundOffset::new(
                 &topic.name,

@@ -190,10 +190,10 @@ impl<Q: Api> Pipe<Q> {
             let unsolicited = AnswerError::OtherRequest { got: -1, expected: self.connection.next_correlation_id };
             return Err(self.connection.response_error(Q::KEY, unsolicited));
         };
-        let answer = Answer::<Q>::new(&self.in_flight(pending.correlation_id), frame);
-        let answer = answer.map_err(|error| self.connection.response_error(Q::KEY, error))?;
-        self.apply_throttle(answer.throttled());
-        Ok((pending.correlation_id, answer))
+        let reply = Answer::<Q>::new(&self.in_flight(pending.correlation_id), frame);
+        let reply = reply.map_err(|error| self.connection.response_error(Q::KEY, error))?;
+        self.apply_throttle(reply.throttled());
+        Ok((pending.correlation_id, reply))
     }
 
     fn in_flight(&self, correlation_id: i32) -> InFlight {

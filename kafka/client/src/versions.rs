@@ -14,11 +14,11 @@ pub struct SupportedVersions {
 
 impl SupportedVersions {
     /// Reads an ApiVersions response.
-    pub fn new(answer: &ApiVersionsResponse<'_>) -> Self {
+    pub fn new(response: &ApiVersionsResponse<'_>) -> Self {
         let row = |row: &protocol::messages::api_versions::ApiVersion| {
             (row.api_key, VersionRange::new(row.min_version, row.max_version))
         };
-        SupportedVersions { ranges: answer.api_keys.iter().map(row).collect() }
+        SupportedVersions { ranges: response.api_keys.iter().map(row).collect() }
     }
 
     /// The versions of one API.

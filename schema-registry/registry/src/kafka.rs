@@ -61,7 +61,7 @@ impl KafkaLog {
         })
     }
 
-    /// Runs an operation. After a failure the next one connects anew, since the node's credentials can change.
+    /// Runs an operation. After a failure the next one reconnects, since the node's credentials can change.
     fn run<T>(&mut self, operation: impl FnOnce(&mut Client) -> Result<T, Error>) -> Result<T, String> {
         let mut client = match self.client.take() {
             Some(client) => client,
@@ -218,8 +218,8 @@ fn leadership(client: &mut Client, broker: i32) -> Result<Option<Leadership>, Er
         include_cluster_authorized_operations: false,
         include_topic_authorized_operations: false,
     };
-    let answer = client.broker_within(broker, &request, PEER_TIMEOUT)?;
-    let response = answer.read();
+    let reply = client.broker_within(broker, &request, PEER_TIMEOUT)?;
+    let response = reply.read();
     Ok(response.topics.first().and_then(|topic| {
         let partition = topic.partitions.iter().find(|it| it.partition_index == 0)?;
         let (leader, epoch, isr) = (partition.leader_id, partition.leader_epoch, partition.isr_nodes.clone());

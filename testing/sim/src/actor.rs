@@ -127,8 +127,8 @@ impl Actor {
     pub(crate) async fn find_coordinator(&mut self, key: &str, key_type: i8) -> Checked<Option<i32>> {
         let (to, request) =
             (self.any_node(), FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() });
-        let Some(answer) = self.call(to, 3, &request).await? else { return Ok(None) };
-        let response = answer.read();
+        let Some(reply) = self.call(to, 3, &request).await? else { return Ok(None) };
+        let response = reply.read();
         Ok(self.succeeded(response.error_code)?.then_some(response.node_id))
     }
 
@@ -295,14 +295,14 @@ impl Actor {
             let fault_free_since =
                 self.scene.fault_free_since.get().filter(|_| self.request_timeout_ms >= LONG_REQUEST_TIMEOUT_MS);
             let end = began.max(fault_free_since.unwrap_or(began)).plus_millis(self.request_timeout_ms);
-            if let Some(answer) = link.poll(&self.name)? {
+            if let Some(reply) = link.poll(&self.name)? {
                 // The response predates a restart of the single node, and the checks have already accounted for what
                 // that may lose.
                 if self.scene.plan.is_single() && self.scene.node(*to).starts != self.starts {
                     break;
                 }
                 self.scene.summary.borrow_mut().answers += 1;
-                return Ok(Some(answer));
+                return Ok(Some(reply));
             } else if link.peer().is_closed() {
                 break;
             } else if self.scene.world.now() >= end {

@@ -286,11 +286,11 @@ pub struct Verdict {
     pub real: Duration,
 }
 
-/// Enables `bug` and runs seeds, alternating between the levels that can detect it, until one fails or `patience`
+/// Enables `bug` and runs seeds, alternating between the levels that can detect it, until one fails or `timeout`
 /// expires. If the bug lists features, the first seeds and two thirds of the later ones enable only those and a basic
 /// workload.
-pub fn examine(bug: &'static str, patience: Duration) -> Verdict {
-    hunt(bug, patience, u64::MAX)
+pub fn examine(bug: &'static str, timeout: Duration) -> Verdict {
+    hunt(bug, timeout, u64::MAX)
 }
 
 /// As [`examine`], for at most `runs_max` runs, however long they take.
@@ -298,7 +298,7 @@ pub fn examine_runs(bug: &'static str, runs_max: u64) -> Verdict {
     hunt(bug, Duration::MAX, runs_max)
 }
 
-fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
+fn hunt(bug: &'static str, timeout: Duration, runs_max: u64) -> Verdict {
     let began = Instant::now();
     let mut verdict = Verdict { bug, found: None, runs: 0, simulated: Duration::ZERO, real: Duration::ZERO };
     let only = BUGS.iter().find(|(name, _)| *name == bug).map(|(_, only)| *only).filter(|only| !only.is_empty());
@@ -330,7 +330,7 @@ fn hunt(bug: &'static str, patience: Duration, runs_max: u64) -> Verdict {
                 Err(found) => eprintln!("without {bug:?}: {found}"),
             }
         }
-        if verdict.found.is_some() || verdict.runs >= runs_max || began.elapsed() > patience {
+        if verdict.found.is_some() || verdict.runs >= runs_max || began.elapsed() > timeout {
             break;
         }
     }

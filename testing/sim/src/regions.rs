@@ -361,8 +361,8 @@ async fn write(mut me: Actor, region: usize, shared: Rc<Shared>) -> Checked {
 /// Sends one batch, and returns its offset if it is acknowledged.
 async fn send(me: &mut Actor, to: i32, version: i16, request: ProduceRequest<'_>) -> Checked<Option<i64>> {
     let request = ProduceRequest { timeout_ms: 2_000, ..request };
-    let Some(answer) = me.call(to, version, &request).await? else { return Ok(None) };
-    let result = &answer.read().responses[0].partition_responses[0];
+    let Some(reply) = me.call(to, version, &request).await? else { return Ok(None) };
+    let result = &reply.read().responses[0].partition_responses[0];
     Ok((result.error_code == 0).then_some(result.base_offset))
 }
 
@@ -406,8 +406,8 @@ async fn set(me: &mut Actor, region: usize, values: &[(&str, &str)], is_right: f
     me.until(WAIT_TIMEOUT_MS, |scene| check_healthy(scene, region)).await?;
     loop {
         let to = me.pick(&ids(&me.scene, region));
-        if let Some(answer) = me.call(to, 1, &request).await?
-            && answer.read().responses[0].error_code == 0
+        if let Some(reply) = me.call(to, 1, &request).await?
+            && reply.read().responses[0].error_code == 0
         {
             break;
         }
@@ -528,8 +528,8 @@ async fn read(me: &mut Actor, region: usize) -> Checked<Option<Log>> {
         loop {
             let Some(to) = leader(&me.scene, region, (TOPIC, partition)) else { return Ok(None) };
             let request = bucket::waiting(&me.scene, requests::fetch(TOPIC, partition, fetch_offset));
-            let Some(answer) = me.call(to, 12, &request).await? else { return Ok(None) };
-            let part = &answer.read().responses[0].partitions[0];
+            let Some(reply) = me.call(to, 12, &request).await? else { return Ok(None) };
+            let part = &reply.read().responses[0].partitions[0];
             if part.error_code != 0 {
                 return Ok(None);
             }
@@ -554,8 +554,8 @@ async fn read(me: &mut Actor, region: usize) -> Checked<Option<Log>> {
 async fn find_coordinator(me: &mut Actor, region: usize, key: &str, key_type: i8) -> Checked<Option<i32>> {
     let to = me.pick(&ids(&me.scene, region));
     let request = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
-    let Some(answer) = me.call(to, 3, &request).await? else { return Ok(None) };
-    let found = answer.read();
+    let Some(reply) = me.call(to, 3, &request).await? else { return Ok(None) };
+    let found = reply.read();
     Ok((found.error_code == 0).then_some(found.node_id))
 }
 

@@ -25,7 +25,7 @@ pub fn exactly(acl: &Acl) -> Filter<'_> {
 
 /// The matching ACLs, sorted.
 pub fn list(client: &mut Client, filter: Filter<'_>) -> Result<Vec<Acl>, Error> {
-    let answer = client.any(&DescribeAclsRequest {
+    let reply = client.any(&DescribeAclsRequest {
         resource_type_filter: filter.resource as i8,
         resource_name_filter: filter.name.map(Into::into),
         pattern_type_filter: filter.pattern as i8,
@@ -34,7 +34,7 @@ pub fn list(client: &mut Client, filter: Filter<'_>) -> Result<Vec<Acl>, Error> 
         operation: filter.operation as i8,
         permission_type: filter.permission as i8,
     })?;
-    let response = answer.read();
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
     let acls = response.resources.iter().flat_map(|about| {
         about.acls.iter().map(|it| Acl {
@@ -63,12 +63,8 @@ pub fn add(client: &mut Client, acls: &[Acl]) -> Result<(), Error> {
         operation: acl.operation as i8,
         permission_type: acl.permission as i8,
     });
-    let answer = client.any(&CreateAclsRequest { creations: creations.collect() })?;
-    answer
-        .read()
-        .results
-        .iter()
-        .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), String::new))
+    let reply = client.any(&CreateAclsRequest { creations: creations.collect() })?;
+    reply.read().results.iter().try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), String::new))
 }
 
 /// Deletes the matching ACLs, and returns their number.
@@ -82,8 +78,8 @@ pub fn remove<'a>(client: &mut Client, filters: impl Iterator<Item = Filter<'a>>
         operation: filter.operation as i8,
         permission_type: filter.permission as i8,
     });
-    let answer = client.any(&DeleteAclsRequest { filters: filters.collect() })?;
-    let results = answer.read().filter_results;
+    let reply = client.any(&DeleteAclsRequest { filters: filters.collect() })?;
+    let results = reply.read().filter_results;
     results
         .iter()
         .map(|it| {

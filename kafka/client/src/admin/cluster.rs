@@ -18,15 +18,15 @@ pub fn allows(client: &mut Client, operation: Operation) -> Result<bool, Error> 
 
 /// Removes the registration of a broker.
 pub fn unregister_broker(client: &mut Client, id: i32) -> Result<(), Error> {
-    let answer = client.active(&UnregisterBrokerRequest { broker_id: id }, |response| response.error_code)?;
-    let response = answer.read();
+    let reply = client.active(&UnregisterBrokerRequest { broker_id: id }, |response| response.error_code)?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), || format!("broker {id}"))
 }
 
 /// Removes the registration of a controller.
 pub fn unregister_controller(client: &mut Client, id: i32) -> Result<(), Error> {
-    let answer = client.active(&UnregisterControllerRequest { controller_id: id }, |response| response.error_code)?;
-    let response = answer.read();
+    let reply = client.active(&UnregisterControllerRequest { controller_id: id }, |response| response.error_code)?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
 }
 
@@ -72,8 +72,8 @@ fn request_elections(
     });
     let timeout_ms = client.settings().request_timeout_ms();
     let request = ElectLeadersRequest { election_type, topic_partitions, timeout_ms };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
+    let reply = client.active(&request, |response| response.error_code)?;
+    let response = reply.read();
     Error::check(response.error_code, None, || "the election".to_owned())?;
     let mut results = Vec::new();
     for topic in &response.replica_election_results {
@@ -113,8 +113,8 @@ pub fn update_features(
     });
     let timeout_ms = client.settings().request_timeout_ms();
     let request = UpdateFeaturesRequest { timeout_ms, feature_updates: rows.collect(), validate_only };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
+    let reply = client.active(&request, |response| response.error_code)?;
+    let response = reply.read();
     let results = levels.iter().map(|(name, _)| {
         // From version 2 on, the response has only a top-level error, which applies to all features.
         let row = response.results.iter().find(|row| response.error_code == 0 && row.feature == name.as_str());

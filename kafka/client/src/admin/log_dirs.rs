@@ -47,8 +47,8 @@ pub(crate) fn read_with_cordons(
 ) -> Result<Vec<(LogDir, bool)>, Error> {
     let mut dirs = Vec::new();
     for &broker in brokers {
-        let answer = client.broker(broker, &DescribeLogDirsRequest { topics: None })?;
-        let response = answer.read();
+        let reply = client.broker(broker, &DescribeLogDirsRequest { topics: None })?;
+        let response = reply.read();
         Error::check(response.error_code, None, || format!("broker {broker}"))?;
         // Before version 3, an unauthorized client gets an empty list and no error.
         dirs.extend(response.results.iter().map(|result| (LogDir::new(broker, result, topics), result.is_cordoned)));
@@ -61,8 +61,8 @@ pub fn move_replica(client: &mut Client, broker: i32, partition: &TopicPartition
     let TopicPartition { topic, partition: index } = partition;
     let topics = vec![AlterReplicaLogDirTopic { name: topic.as_str().into(), partitions: vec![*index] }];
     let request = AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: path.into(), topics }] };
-    let answer = client.broker(broker, &request)?;
-    let code = answer.read().results.first().and_then(|topic| topic.partitions.first()).map(|row| row.error_code);
+    let reply = client.broker(broker, &request)?;
+    let code = reply.read().results.first().and_then(|topic| topic.partitions.first()).map(|row| row.error_code);
     let Some(code) = code.filter(|code| *code != ErrorCode::ReplicaNotAvailable.code()) else { return Ok(false) };
     Error::check(code, None, || format!("{partition} to {path} of broker {broker}"))?;
     Ok(true)

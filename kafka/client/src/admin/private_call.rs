@@ -14,8 +14,8 @@ pub(super) fn call_broker(
     timeout: Duration,
 ) -> Result<Vec<String>, Error> {
     let request = call.request(line.map(|line| vec![line]));
-    let answer = client.broker_within(broker, &request, timeout)?;
-    let response = answer.read();
+    let reply = client.broker_within(broker, &request, timeout)?;
+    let response = reply.read();
 
     let what = || format!("broker {broker}");
     let result = response.results.first().ok_or_else(|| Error::omitted(what()))?;

@@ -45,16 +45,16 @@ pub fn add_voter(client: &mut Client, id: i32, directory: Uuid, listeners: &[(St
         listeners: listeners.collect(),
         ack_when_committed: true,
     };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
+    let reply = client.active(&request, |response| response.error_code)?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
 }
 
 /// Removes a controller from the voters.
 pub fn remove_voter(client: &mut Client, id: i32, directory: Uuid) -> Result<(), Error> {
     let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
+    let reply = client.active(&request, |response| response.error_code)?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), || format!("controller {id}"))
 }
 

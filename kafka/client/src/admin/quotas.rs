@@ -22,8 +22,8 @@ pub fn describe(client: &mut Client, parts: &[Part]) -> Result<Vec<Quotas>, Erro
         let match_type = name.as_ref().map_or(2, |name| i8::from(name.is_empty()));
         ComponentData { entity_type: (*kind).into(), match_type, match_: own_name(name) }
     });
-    let answer = client.any(&DescribeClientQuotasRequest { components: components.collect(), strict: true })?;
-    let response = answer.read();
+    let reply = client.any(&DescribeClientQuotasRequest { components: components.collect(), strict: true })?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
     let all = response.entries.unwrap_or_default().into_iter().map(|row| Quotas {
         entity: row.entity.into_iter().map(|it| (it.entity_type.into(), it.entity_name.map(String::from))).collect(),
@@ -38,12 +38,8 @@ pub fn alter(client: &mut Client, parts: &[Part], values: &[(String, Option<f64>
         parts.iter().map(|(kind, name)| EntityData { entity_type: (*kind).into(), entity_name: own_name(name) });
     let ops = values.iter().map(|(key, to)| OpData { key: key.into(), value: to.unwrap_or(0.0), remove: to.is_none() });
     let entry = EntryData { entity: entity.collect(), ops: ops.collect() };
-    let answer = client.any(&AlterClientQuotasRequest { entries: vec![entry], validate_only: false })?;
-    answer
-        .read()
-        .entries
-        .iter()
-        .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), String::new))
+    let reply = client.any(&AlterClientQuotasRequest { entries: vec![entry], validate_only: false })?;
+    reply.read().entries.iter().try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), String::new))
 }
 
 fn own_name(name: &Option<String>) -> Option<protocol::Str<'_>> {

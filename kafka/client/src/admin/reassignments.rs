@@ -67,8 +67,8 @@ pub fn alter<'p>(
         allow_replication_factor_change: factor == Factor::Free,
         topics: topics.collect(),
     };
-    let answer = client.active(&request, |response| response.error_code)?;
-    let response = answer.read();
+    let reply = client.active(&request, |response| response.error_code)?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), || "reassignments".to_owned())?;
     let mut refused = Refused::new();
     for topic in &response.responses {
@@ -96,13 +96,13 @@ pub fn set_throttle(
         value: value.as_deref().map(Into::into),
     });
     let request = resource.alter_request(configs.collect(), false);
-    let answer = match broker {
+    let reply = match broker {
         Some(id) => client.broker(id, &request)?,
         None => client.active(&request, |response| response.responses.first().map_or(0, |row| row.error_code))?,
     };
     let what = || format!("the throttle of {} {}", resource.kind.singular(), resource.name);
     // A topic that was deleted meanwhile has no throttle.
-    for row in answer.read().responses.iter().filter(|it| it.error_code != ErrorCode::UnknownTopicOrPartition.code()) {
+    for row in reply.read().responses.iter().filter(|it| it.error_code != ErrorCode::UnknownTopicOrPartition.code()) {
         Error::check(row.error_code, row.error_message.as_deref(), what)?;
     }
     Ok(())

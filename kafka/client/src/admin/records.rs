@@ -37,9 +37,9 @@ fn delete_on_leader(
     let topics =
         grouped(rows).into_iter().map(|(name, partitions)| DeleteRecordsTopic { name: name.into(), partitions });
     let request = DeleteRecordsRequest { topics: topics.collect(), timeout_ms: client.settings().request_timeout_ms() };
-    let answer = client.broker(leader, &request)?;
+    let reply = client.broker(leader, &request)?;
     let mut done = Vec::new();
-    for topic in answer.read().topics {
+    for topic in reply.read().topics {
         for it in &topic.partitions {
             done.push(PartitionResult::new(&topic.name, it.partition_index, it.error_code, None, it.low_watermark));
         }

@@ -18,8 +18,8 @@ const EPOCH_MASK: i32 = (1 << 20) - 1;
 
 /// The keys that have a value.
 pub fn values(client: &mut Client) -> Result<BTreeMap<String, String>, Error> {
-    let answer = client.any(&describe_request(BROKER_DEFAULTS.kind.code(), [""]))?;
-    let result = answer.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
+    let reply = client.any(&describe_request(BROKER_DEFAULTS.kind.code(), [""]))?;
+    let result = reply.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
     Error::check(result.error_code, result.error_message.as_deref(), what)?;
     Ok(result.configs.iter().filter_map(|it| Some((it.name.to_string(), it.value.as_ref()?.to_string()))).collect_map())
 }
@@ -31,14 +31,14 @@ pub fn set(client: &mut Client, values: &[(&str, &str)]) -> Result<(), Error> {
         config_operation: 0,
         value: Some(value.into()),
     });
-    let answer = client.any(&BROKER_DEFAULTS.alter_request(configs.collect(), false))?;
-    answer.read().responses.iter().try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), what))
+    let reply = client.any(&BROKER_DEFAULTS.alter_request(configs.collect(), false))?;
+    reply.read().responses.iter().try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), what))
 }
 
 /// A follower's own report, or those of a primary's followers. Brokers forward the request to the active controller.
 pub fn reports(client: &mut Client, timeout: Duration) -> Result<Vec<Report>, Error> {
-    let answer = client.any_within(&PrivateCall::RegionStatus.request(None), timeout)?;
-    let result = answer.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
+    let reply = client.any_within(&PrivateCall::RegionStatus.request(None), timeout)?;
+    let result = reply.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
     Error::check(result.error_code, result.error_message.as_deref(), what)?;
     Ok(Report::decode(result.configs.iter().map(|it| &*it.name)))
 }
@@ -46,8 +46,8 @@ pub fn reports(client: &mut Client, timeout: Duration) -> Result<Vec<Report>, Er
 /// A hash of each SCRAM credential's salt, by user and mechanism code. Two regions have the same only for a replicated
 /// credential.
 pub fn salts(client: &mut Client) -> Result<BTreeMap<(String, i8), String>, Error> {
-    let answer = client.any(&PrivateCall::Salts.request(None))?;
-    let result = answer.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
+    let reply = client.any(&PrivateCall::Salts.request(None))?;
+    let result = reply.read().results.pop().ok_or_else(|| Error::omitted(what()))?;
     Error::check(result.error_code, result.error_message.as_deref(), what)?;
     let salts = result.configs.iter().filter_map(|entry| Salt::decode(&entry.name));
     Ok(salts.map(|salt| ((salt.user.to_owned(), salt.mechanism), format!("{:x}", salt.hash))).collect_map())
@@ -62,9 +62,9 @@ pub fn inherited_ends(client: &mut Client, cluster: &Cluster, leader: i32) -> Re
         });
         OffsetForLeaderTopic { topic: topic.name.as_str().into(), partitions: partitions.collect() }
     });
-    let answer = client.broker(leader, &OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() })?;
+    let reply = client.broker(leader, &OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect() })?;
     let mut ends = Vec::new();
-    for topic in answer.read().topics {
+    for topic in reply.read().topics {
         let found = topic.partitions.iter().filter(|it| it.error_code == 0 && it.end_offset >= 0);
         ends.extend(found.map(|it| (topic.topic.to_string(), it.partition, it.end_offset)));
     }

@@ -41,8 +41,8 @@ pub fn request_restore_point(client: &mut Client, number: u64) -> Result<(), Err
         resource_name: BACKUP_RESOURCE.into(),
         configs: vec![AlterableConfig { name, value, ..Default::default() }],
     };
-    let answer = client.any(&IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false })?;
-    let response = answer.read();
+    let reply = client.any(&IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false })?;
+    let response = reply.read();
 
     let what = || "a restore point".to_owned();
     let result = response.responses.first().ok_or_else(|| Error::omitted(what()))?;

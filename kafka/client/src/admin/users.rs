@@ -21,8 +21,8 @@ pub struct User {
 /// All users, or the named one if it exists.
 pub fn list(client: &mut Client, name: Option<&str>) -> Result<Vec<User>, Error> {
     let users = name.map(|name| vec![UserName { name: name.into() }]);
-    let answer = client.any(&DescribeUserScramCredentialsRequest { users })?;
-    let response = answer.read();
+    let reply = client.any(&DescribeUserScramCredentialsRequest { users })?;
+    let response = reply.read();
     Error::check(response.error_code, response.error_message.as_deref(), String::new)?;
 
     let mechanism = |code| Hash::of(code).map_or("UNKNOWN", |hash| Mechanism::Scram(hash).name());
@@ -54,8 +54,8 @@ pub fn delete(client: &mut Client, user: &str, hash: Hash) -> Result<(), Error> 
 }
 
 fn alter(client: &mut Client, user: &str, request: &AlterUserScramCredentialsRequest<'_>) -> Result<(), Error> {
-    let answer = client.any(request)?;
-    let results = answer.read().results;
+    let reply = client.any(request)?;
+    let results = reply.read().results;
     results
         .iter()
         .try_for_each(|it| Error::check(it.error_code, it.error_message.as_deref(), || format!("user {user}")))

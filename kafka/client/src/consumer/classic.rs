@@ -64,8 +64,8 @@ impl ClassicMember {
         // The coordinator delays the response until all members have joined, for up to the rebalance timeout.
         let timeout = self.settings.max_poll_interval + link.client.settings().request_timeout;
         let coordinator = link.coordinator()?;
-        let answer = link.client.broker_within(coordinator, &request, timeout)?;
-        let response = answer.read();
+        let reply = link.client.broker_within(coordinator, &request, timeout)?;
+        let response = reply.read();
         // The first JoinGroup only obtains a member id, which the next attempt sends (KIP-394).
         if ErrorCode::MemberIdRequired.code() == response.error_code {
             self.set_member(&response.member_id);
@@ -102,8 +102,8 @@ impl ClassicMember {
         };
         let timeout = self.settings.max_poll_interval + link.client.settings().request_timeout;
         let coordinator = link.coordinator()?;
-        let answer = link.client.broker_within(coordinator, &request, timeout)?;
-        let response = answer.read();
+        let reply = link.client.broker_within(coordinator, &request, timeout)?;
+        let response = reply.read();
         let what = || format!("syncing its assignment in group `{}`", self.settings.group);
         Error::check(response.error_code, None, what)?;
         Ok(crate::admin::groups::read::assigned(&response.assignment))
@@ -161,8 +161,8 @@ impl Protocol for ClassicMember {
             group_instance_id: self.settings.instance.as_deref().map(Into::into),
         };
         let outcome = link.coordinator().and_then(|coordinator| {
-            let answer = link.client.broker(coordinator, &request)?;
-            Error::check(answer.read().error_code, None, || format!("group `{}`", self.settings.group))
+            let reply = link.client.broker(coordinator, &request)?;
+            Error::check(reply.read().error_code, None, || format!("group `{}`", self.settings.group))
         });
         let error = outcome.err()?;
         self.reset_if_rejected(&error);
@@ -207,8 +207,8 @@ pub(super) fn leave(client: &mut Client, coordinator: i32, group: &str, member: 
         member_id: if is_batched { "".into() } else { member.into() },
         members: if is_batched { vec![identity] } else { Vec::new() },
     };
-    let answer = client.broker(coordinator, &request)?;
-    Error::check(answer.read().error_code, None, || format!("leaving group `{group}`"))
+    let reply = client.broker(coordinator, &request)?;
+    Error::check(reply.read().error_code, None, || format!("leaving group `{group}`"))
 }
 
 fn millis(duration: Duration) -> i32 {

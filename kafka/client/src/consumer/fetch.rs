@@ -124,9 +124,9 @@ impl Consumer<'_> {
                         wanted.iter().for_each(|(place, _)| self.stalls.fail(place, why.clone(), Instant::now()));
                     }
                 }
-                Ok(Some((_, answer))) => {
+                Ok(Some((_, reply))) => {
                     let Some((wanted, _)) = self.fetcher.in_flight.remove(&leader) else { continue };
-                    let response = answer.read();
+                    let response = reply.read();
                     Error::check(response.error_code, None, || "fetch".to_owned())?;
                     let rows = Fetched::all(&response);
                     // Next to another partition's records, an empty result may only mean that the response was full.

@@ -87,8 +87,8 @@ impl ConsumerProtocolMember {
     /// Sends one heartbeat. Returns the assignment, if the response has one.
     fn send_heartbeat(&mut self, link: &mut CoordinatorLink, epoch: i32) -> Result<Option<Vec<PartitionKey>>, Error> {
         let coordinator = link.coordinator()?;
-        let answer = link.client.broker(coordinator, &self.request(epoch))?;
-        let response = answer.read();
+        let reply = link.client.broker(coordinator, &self.request(epoch))?;
+        let response = reply.read();
         let what = || format!("group `{}`", self.settings.group);
         Error::check(response.error_code, response.error_message.as_deref(), what)?;
         if let Some(id) = response.member_id.as_deref() {

@@ -360,8 +360,8 @@ impl MemberThread<'_> {
 
 fn commit_once(link: &mut CoordinatorLink, request: &OffsetCommitRequest<'_>) -> Result<(), Error> {
     let coordinator = link.coordinator()?;
-    let answer = link.client.broker(coordinator, request)?;
-    for topic in &answer.read().topics {
+    let reply = link.client.broker(coordinator, request)?;
+    for topic in &reply.read().topics {
         for partition in &topic.partitions {
             let what = || format!("commit of {}-{}", topic.name, partition.partition_index);
             Error::check(partition.error_code, None, what)?;

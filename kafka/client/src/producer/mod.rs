@@ -389,8 +389,8 @@ fn init_producer_id(client: &mut Client) -> Result<ProducerIdAndEpoch, Error> {
         ..InitProducerIdRequest::default()
     };
     client.retrying(|client| {
-        let answer = client.any(&request)?;
-        let response = answer.read();
+        let reply = client.any(&request)?;
+        let response = reply.read();
         // Kafka's error names the cluster, although WRITE on any topic is enough.
         let is_denied = response.error_code == ErrorCode::ClusterAuthorizationFailed.code();
         let message = is_denied.then_some("the user needs WRITE on the topic");

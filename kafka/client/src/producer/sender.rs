@@ -76,9 +76,9 @@ impl Sender {
             loop {
                 match pipe.progress() {
                     Ok(None) => break,
-                    Ok(Some((correlation_id, answer))) => {
+                    Ok(Some((correlation_id, reply))) => {
                         let request_id = RequestId { leader, correlation_id };
-                        needs_metadata |= handle_response(request_id, &answer.read(), accumulators, settings, totals);
+                        needs_metadata |= handle_response(request_id, &reply.read(), accumulators, settings, totals);
                     }
                     Err(error) => {
                         broken.push((leader, error));

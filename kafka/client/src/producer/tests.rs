@@ -283,7 +283,7 @@ fn produce(model: &Mutex<Model>, peer: &mut Peer, asked: &ReceivedRequest) -> bo
     }
     let topic = TopicProduceResponse { name: "t".into(), partition_responses: rows, ..Default::default() };
     let response = ProduceResponse { responses: vec![topic], ..Default::default() };
-    peer.answer(asked, |w, version| response.encode(w, version).expect("an answer"));
+    peer.answer(asked, |w, version| response.encode(w, version).expect("a response"));
     true
 }
 

@@ -189,9 +189,9 @@ pub(super) async fn create(me: &mut Actor, spec: &TopicSpec) -> Checked<bool> {
     let configs = Vec::from_iter(configs.iter().map(|(key, value)| (key.as_str(), value.as_str())));
     let request = requests::create_topic(name, num_partitions, replication_factor, &configs);
     let (to, request) = (me.any_node(), CreateTopicsRequest { timeout_ms: TIMEOUT_MS, ..request });
-    let Some(answer) = me.call(to, 7, &request).await? else { return Ok(false) };
+    let Some(reply) = me.call(to, 7, &request).await? else { return Ok(false) };
 
-    let result = answer.read().topics.pop().ok_or("no result")?;
+    let result = reply.read().topics.pop().ok_or("no result")?;
     let is_repeated = result.error_code == ErrorCode::TopicAlreadyExists.code();
     if is_repeated || lacks_brokers(me, result.error_code) || !me.succeeded(result.error_code)? {
         return Ok(false);
@@ -255,8 +255,8 @@ async fn delete(me: &mut Actor, name: &str) -> Checked {
         single_node::crash_soon(&me.scene, &mut me.rng, 40);
     }
     let (to, request) = (me.any_node(), DeleteTopicsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_topic(name) });
-    let Some(answer) = me.call(to, 5, &request).await? else { return Ok(()) };
-    let code = answer.read().responses.first().ok_or("no result")?.error_code;
+    let Some(reply) = me.call(to, 5, &request).await? else { return Ok(()) };
+    let code = reply.read().responses.first().ok_or("no result")?.error_code;
     if code != ErrorCode::UnknownTopicOrPartition.code() && me.succeeded(code)? {
         update(me, name, |topic| topic.state = TopicState::Deleted);
     }
@@ -268,8 +268,8 @@ async fn add_partition(me: &mut Actor, name: &str) -> Checked {
     let topics = vec![CreatePartitionsTopic { name: name.into(), count: count as i32, assignments: None }];
     let (to, request) =
         (me.any_node(), CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false });
-    let Some(answer) = me.call(to, 3, &request).await? else { return Ok(()) };
-    let code = answer.read().results.first().ok_or("no result")?.error_code;
+    let Some(reply) = me.call(to, 3, &request).await? else { return Ok(()) };
+    let code = reply.read().results.first().ok_or("no result")?.error_code;
     // The topic may already have that many partitions.
     if code != ErrorCode::InvalidPartitions.code() && !lacks_brokers(me, code) && me.succeeded(code)? {
         update(me, name, |topic| topic.partition_count = count);
@@ -281,9 +281,9 @@ async fn add_partition(me: &mut Actor, name: &str) -> Checked {
 /// behind.
 async fn verify(me: &mut Actor) -> Checked<bool> {
     let to = me.any_node();
-    let answer = me.call(to, 12, &MetadataRequest { topics: None, ..Default::default() }).await?;
-    let Some(answer) = answer.filter(|_| me.must_be_current()) else { return Ok(false) };
-    let response = answer.read();
+    let reply = me.call(to, 12, &MetadataRequest { topics: None, ..Default::default() }).await?;
+    let Some(reply) = reply.filter(|_| me.must_be_current()) else { return Ok(false) };
+    let response = reply.read();
 
     for (name, topic) in &mut me.scene.oracle.borrow_mut().catalog.topics {
         let found = response.topics.iter().find(|it| it.name.as_deref() == Some(name));

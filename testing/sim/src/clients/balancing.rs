@@ -89,6 +89,6 @@ async fn alter(me: &mut Actor, values: &[(&str, Option<&str>)]) -> Checked<bool>
     let resources =
         vec![AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: configs.collect() }];
     let (to, request) = (me.any_node(), IncrementalAlterConfigsRequest { resources, validate_only: false });
-    let Some(answer) = me.call(to, 1, &request).await? else { return Ok(false) };
-    Ok(answer.read().responses.iter().all(|it| it.error_code == 0))
+    let Some(reply) = me.call(to, 1, &request).await? else { return Ok(false) };
+    Ok(reply.read().responses.iter().all(|it| it.error_code == 0))
 }

@@ -115,9 +115,9 @@ pub(super) async fn verify(me: &mut Actor, to: i32) -> Checked<bool> {
     };
     let request =
         DescribeConfigsRequest { resources: wanted.into_iter().map(describe).collect(), ..Default::default() };
-    let Some(answer) = me.call(to, 4, &request).await?.filter(|_| me.must_be_current()) else { return Ok(false) };
+    let Some(reply) = me.call(to, 4, &request).await?.filter(|_| me.must_be_current()) else { return Ok(false) };
 
-    for result in answer.read().results {
+    for result in reply.read().results {
         let (kind, name) = (result.resource_type, &*result.resource_name);
         let source = OTHERS.iter().find(|it| (it.0, it.1) == (kind, name)).map_or(TOPIC_SOURCE, |it| it.2);
         let own = result.configs.iter().filter(|it| it.config_source == source);
@@ -188,15 +188,15 @@ async fn send(
     let code = if alteration.replaces {
         let configs = steps.map(|(name, value)| alter_configs::AlterableConfig { name, value }).collect();
         let resources = vec![alter_configs::AlterConfigsResource { resource_type, resource_name, configs }];
-        let answer = me.call(to, 2, &AlterConfigsRequest { resources, validate_only }).await?;
-        answer.map(|answer| answer.read().responses.first().map(|it| it.error_code).ok_or("no result"))
+        let reply = me.call(to, 2, &AlterConfigsRequest { resources, validate_only }).await?;
+        reply.map(|reply| reply.read().responses.first().map(|it| it.error_code).ok_or("no result"))
     } else {
         let configs = steps
             .map(|(name, value)| incremental::AlterableConfig { name, config_operation: value.is_none().into(), value })
             .collect();
         let resources = vec![incremental::AlterConfigsResource { resource_type, resource_name, configs }];
-        let answer = me.call(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only }).await?;
-        answer.map(|answer| answer.read().responses.first().map(|it| it.error_code).ok_or("no result"))
+        let reply = me.call(to, 1, &IncrementalAlterConfigsRequest { resources, validate_only }).await?;
+        reply.map(|reply| reply.read().responses.first().map(|it| it.error_code).ok_or("no result"))
     };
 
     let Some(code) = code.transpose()? else { return Ok(None) };

@@ -166,8 +166,8 @@ impl Fetcher {
             requests::fetch_many(positions.iter().map(|(key, at)| (&*topic, key.index, *at)), self.max_bytes);
         request.topics[0].topic_id = positions[0].0.topic;
         (request.max_wait_ms, request.min_bytes, request.max_bytes) = (self.max_wait_ms, 1, 1 << 20);
-        let Some(answer) = me.call(from, self.version, &request).await? else { return Ok(false) };
-        let response = answer.read();
+        let Some(reply) = me.call(from, self.version, &request).await? else { return Ok(false) };
+        let response = reply.read();
 
         let mut is_complete = me.succeeded(response.error_code)?;
         for part in response.responses.iter().flat_map(|topic| &topic.partitions) {
@@ -225,8 +225,8 @@ async fn list_offset(me: &mut Actor, id: i32, key: PartitionKey, timestamp: i64)
     let known = me.scene.log(key).bounds();
     let topic = me.scene.log(key).topic.clone();
     let (version, request) = (me.pick(&[5, 7]), requests::list_offsets(&topic, key.index, timestamp));
-    let Some(answer) = me.call(id, version, &request).await? else { return Ok(()) };
-    let found = &answer.read().topics[0].partitions[0];
+    let Some(reply) = me.call(id, version, &request).await? else { return Ok(()) };
+    let found = &reply.read().topics[0].partitions[0];
     if !me.succeeded_for(key, found.error_code)? || !me.must_be_current() || !me.scene.exists(key) {
         return Ok(());
     }

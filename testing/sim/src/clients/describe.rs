@@ -81,18 +81,18 @@ fn wrong(me: &Actor, got: impl std::fmt::Debug) -> Violation {
 
 async fn versions(me: &mut Actor, to: i32) -> Checked<bool> {
     let request = ApiVersionsRequest { client_software_name: "sim".into(), client_software_version: "1".into() };
-    let Some(answer) = me.call(to, 4, &request).await? else { return Ok(false) };
-    let response = answer.read();
+    let Some(reply) = me.call(to, 4, &request).await? else { return Ok(false) };
+    let response = reply.read();
     let mut used = APIS.into_iter().chain([ApiKey::OffsetDelete, ApiKey::DeleteGroups, ApiKey::AlterReplicaLogDirs]);
     ensure!(used.all(|api| response.api_keys.iter().any(|it| it.api_key == api as i16)), wrong(me, &response));
     me.succeeded(response.error_code)
 }
 
 async fn cluster(me: &mut Actor, to: i32) -> Checked<bool> {
-    let Some(answer) = me.call(to, 2, &DescribeClusterRequest { endpoint_type: 1, ..Default::default() }).await? else {
+    let Some(reply) = me.call(to, 2, &DescribeClusterRequest { endpoint_type: 1, ..Default::default() }).await? else {
         return Ok(false);
     };
-    let response = answer.read();
+    let response = reply.read();
     let ids = Vec::from_iter(response.brokers.iter().filter(|it| !it.is_fenced).map(|it| it.broker_id));
     let is_whole = ids == me.scene.ids() && ids.contains(&response.controller_id);
     let is_ours = me.scene.node(to).setup.broker.cluster_id.as_deref() == Some(&*response.cluster_id);
@@ -106,8 +106,8 @@ async fn topic_pages(me: &mut Actor, to: i32) -> Checked<bool> {
     let (keys, mut seen, mut cursor) = (me.scene.partitions(), Vec::new(), None);
     loop {
         let request = DescribeTopicPartitionsRequest { topics: Vec::new(), response_partition_limit: 3, cursor };
-        let Some(answer) = me.call(to, 0, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
-        let response = answer.read();
+        let Some(reply) = me.call(to, 0, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
+        let response = reply.read();
         for topic in &response.topics {
             ensure!(topic.name.as_deref() != Some(VALIDATED_TOPIC) && topic.error_code == 0, wrong(me, topic));
             seen.extend(
@@ -127,8 +127,8 @@ async fn topic_pages(me: &mut Actor, to: i32) -> Checked<bool> {
 
 async fn config_resources(me: &mut Actor, to: i32) -> Checked<bool> {
     let (keys, request) = (me.scene.partitions(), ListConfigResourcesRequest { resource_types: vec![configs::TOPIC] });
-    let Some(answer) = me.call(to, 1, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
-    let response = answer.read();
+    let Some(reply) = me.call(to, 1, &request).await?.filter(|_| me.was_current) else { return Ok(false) };
+    let response = reply.read();
     let is_listed = |key| response.config_resources.iter().any(|it| *it.resource_name == *me.scene.log(key).topic);
     ensure!(keys.into_iter().all(|key| is_listed(key) || !me.scene.exists(key)), wrong(me, &response));
     Ok(true)
@@ -139,8 +139,8 @@ async fn unregister(me: &mut Actor, to: i32) -> Checked<bool> {
     let is_only = me.scene.plan.is_single() && me.rng.coin();
     let (broker_id, expected) =
         if is_only { (1, ErrorCode::InvalidRequest) } else { (99, ErrorCode::BrokerIdNotRegistered) };
-    let Some(answer) = me.call(to, 0, &UnregisterBrokerRequest { broker_id }).await? else { return Ok(false) };
-    let code = answer.read().error_code;
+    let Some(reply) = me.call(to, 0, &UnregisterBrokerRequest { broker_id }).await? else { return Ok(false) };
+    let code = reply.read().error_code;
     ensure!(code == expected.code() || !me.succeeded(code)?, "unregistered: broker {broker_id}");
     Ok(code == expected.code())
 }
@@ -148,8 +148,8 @@ async fn unregister(me: &mut Actor, to: i32) -> Checked<bool> {
 async fn validate_topic(me: &mut Actor, to: i32) -> Checked<bool> {
     let request = requests::create_topic(VALIDATED_TOPIC, 2, 1, &[]);
     let request = CreateTopicsRequest { timeout_ms: 2_000, validate_only: true, ..request };
-    let Some(answer) = me.call(to, 7, &request).await? else { return Ok(false) };
-    let code = answer.read().topics.first().ok_or("no result")?.error_code;
+    let Some(reply) = me.call(to, 7, &request).await? else { return Ok(false) };
+    let code = reply.read().topics.first().ok_or("no result")?.error_code;
     Ok(!admin::lacks_brokers(me, code) && me.succeeded(code)?)
 }
 
@@ -157,8 +157,8 @@ async fn validate_topic(me: &mut Actor, to: i32) -> Checked<bool> {
 async fn producers(me: &mut Actor, to: i32, key: PartitionKey) -> Checked<bool> {
     let topics =
         vec![TopicRequest { name: me.scene.log(key).topic.clone().into(), partition_indexes: vec![key.index] }];
-    let Some(answer) = me.call(to, 0, &DescribeProducersRequest { topics }).await? else { return Ok(false) };
-    let result = &answer.read().topics[0].partitions[0];
+    let Some(reply) = me.call(to, 0, &DescribeProducersRequest { topics }).await? else { return Ok(false) };
+    let result = &reply.read().topics[0].partitions[0];
     let are_known =
         result.active_producers.iter().all(|it| me.scene.oracle.borrow().producer_ids.contains(&it.producer_id));
     ensure!(are_known, wrong(me, result));
@@ -171,10 +171,10 @@ async fn epoch_end(me: &mut Actor, to: i32, key: PartitionKey) -> Checked<bool> 
     let leader_epoch = me.scene.log(key).leader_epoch();
     let partitions = vec![OffsetForLeaderPartition { partition: key.index, current_leader_epoch: -1, leader_epoch }];
     let topics = vec![OffsetForLeaderTopic { topic: me.scene.log(key).topic.clone().into(), partitions }];
-    let Some(answer) = me.call(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
+    let Some(reply) = me.call(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
         return Ok(false);
     };
-    let result = &answer.read().topics[0].partitions[0];
+    let result = &reply.read().topics[0].partitions[0];
     if result.error_code == 0 && result.leader_epoch == leader_epoch {
         me.scene.log(key).ends_at(result.end_offset, &known)?;
     }
@@ -187,8 +187,8 @@ async fn list_groups(me: &mut Actor, to: i32) -> Checked<bool> {
         me.scene.oracle.borrow().groups.iter().map(|(name, it)| (name.clone(), it.acknowledged.clone())),
     );
     let version = me.scene.image().end_offset();
-    let Some(answer) = me.call(to, 5, &ListGroupsRequest::default()).await? else { return Ok(false) };
-    let response = answer.read();
+    let Some(reply) = me.call(to, 5, &ListGroupsRequest::default()).await? else { return Ok(false) };
+    let response = reply.read();
     if !me.succeeded(response.error_code)? || !me.must_be_current() || me.scene.image().end_offset() != version {
         return Ok(false);
     }
@@ -217,8 +217,8 @@ async fn group_members(me: &mut Actor, api: ApiKey) -> Checked<bool> {
     let mut assigned = Vec::new();
     let (code, state) = if api == ApiKey::DescribeGroups {
         let request = DescribeGroupsRequest { groups, include_authorized_operations };
-        let Some(answer) = me.call(to, 6, &request).await? else { return Ok(false) };
-        let found = answer.read().groups.remove(0);
+        let Some(reply) = me.call(to, 6, &request).await? else { return Ok(false) };
+        let found = reply.read().groups.remove(0);
         for it in &found.members {
             assigned.extend(
                 member::assigned(&it.member_assignment)?.into_iter().map(|index| (index, it.member_id.to_string())),
@@ -227,8 +227,8 @@ async fn group_members(me: &mut Actor, api: ApiKey) -> Checked<bool> {
         (found.error_code, found.group_state.to_string())
     } else {
         let request = ConsumerGroupDescribeRequest { group_ids: groups, include_authorized_operations };
-        let Some(answer) = me.call(to, 1, &request).await? else { return Ok(false) };
-        let found = answer.read().groups.remove(0);
+        let Some(reply) = me.call(to, 1, &request).await? else { return Ok(false) };
+        let found = reply.read().groups.remove(0);
         for it in &found.members {
             let partitions = it.assignment.topic_partitions.iter().flat_map(|topic| &topic.partitions);
             assigned.extend(partitions.map(|index| (*index, it.member_id.to_string())));

@@ -22,7 +22,7 @@ pub(crate) async fn raise_ringlog_version(mut me: Actor) -> Checked {
     let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
     while !me.scene.is_ending.get() {
         let to = me.any_node();
-        if me.call(to, 2, &request).await?.is_some_and(|answer| answer.read().error_code == 0) {
+        if me.call(to, 2, &request).await?.is_some_and(|reply| reply.read().error_code == 0) {
             break;
         }
         me.sleep(200).await;

@@ -52,8 +52,8 @@ pub(crate) async fn manage_acls(mut me: Actor) -> Checked {
             permission_type,
         };
         let to = me.any_node();
-        let Some(answer) = me.call(to, 3, &CreateAclsRequest { creations: vec![creation] }).await? else { continue };
-        if answer.read().results[0].error_code != 0 {
+        let Some(reply) = me.call(to, 3, &CreateAclsRequest { creations: vec![creation] }).await? else { continue };
+        if reply.read().results[0].error_code != 0 {
             continue;
         }
         let is_there = |scene: &Scene| scene.image().clients().acls.iter().any(|(_, acl)| acl.name == topic);
@@ -71,8 +71,8 @@ pub(crate) async fn manage_acls(mut me: Actor) -> Checked {
             permission_type,
         };
         let by = me.any_node();
-        let Some(answer) = me.call(by, 3, &DeleteAclsRequest { filters: vec![filter] }).await? else { continue };
-        if answer.read().filter_results[0].error_code == 0 {
+        let Some(reply) = me.call(by, 3, &DeleteAclsRequest { filters: vec![filter] }).await? else { continue };
+        if reply.read().filter_results[0].error_code == 0 {
             let starts = scene.nodes.borrow().iter().map(|node| node.starts).collect();
             let is_gone = me.wait_for(CHANGE_MS, "not yet", |scene| !is_there(scene)).await.is_ok();
             let version = if is_gone { scene.image().end_offset() } else { i64::MAX };
@@ -114,9 +114,9 @@ async fn run_sasl_client(mut me: Actor, deleted_acls: Rc<RefCell<Vec<DeletedAcl>
                 ..Default::default()
             };
             let sent_at = me.now();
-            let Some(answer) = me.call(to, 12, &request).await? else { break };
+            let Some(reply) = me.call(to, 12, &request).await? else { break };
             ensure!(sent_at <= end, "served without a session: by node {to}");
-            for topic in &answer.read().topics {
+            for topic in &reply.read().topics {
                 let name = topic.name.as_deref().unwrap_or_default();
                 let is_served = topic.error_code != ErrorCode::TopicAuthorizationFailed.code();
                 ensure!(
@@ -136,8 +136,8 @@ async fn authenticate(me: &mut Actor, to: i32) -> Checked<Option<Mono>> {
         return Ok(None);
     }
     let request = SaslAuthenticateRequest { auth_bytes: format!("\0{GUEST}\0{GUEST}").into_bytes().into() };
-    let Some(answer) = me.call(to, 2, &request).await? else { return Ok(None) };
-    let code = answer.read().error_code;
+    let Some(reply) = me.call(to, 2, &request).await? else { return Ok(None) };
+    let code = reply.read().error_code;
     ensure!(code == 0, "login refused: {code} from node {to}");
     Ok(Some(me.now().plus_millis(SESSION_MS)))
 }

@@ -107,8 +107,8 @@ async fn fetch(me: &mut Actor, from: i32, key: PartitionKey, offset: i64) -> Che
     let request = requests::fetch_by_id(key.topic, key.index, offset, partition_max_bytes);
     let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, isolation_level: 1, ..request };
     let source = Source::observe(me, from, key);
-    let Some(answer) = me.call(from, 13, &request).await? else { return Ok(None) };
-    let part = &answer.read().responses[0].partitions[0];
+    let Some(reply) = me.call(from, 13, &request).await? else { return Ok(None) };
+    let part = &reply.read().responses[0].partitions[0];
     if part.error_code == ErrorCode::OffsetOutOfRange.code() {
         source.check_out_of_range(me, offset)?;
     }

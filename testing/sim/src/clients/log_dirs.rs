@@ -25,8 +25,8 @@ pub(super) async fn move_replica(me: &mut Actor, to: i32, key: PartitionKey) -> 
 
     let topics = vec![AlterReplicaLogDirTopic { name: name.as_str().into(), partitions: vec![key.index] }];
     let request = AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: path.into(), topics }] };
-    let Some(answer) = me.call(to, 2, &request).await? else { return Ok(()) };
-    let code = answer.read().results[0].partitions[0].error_code;
+    let Some(reply) = me.call(to, 2, &request).await? else { return Ok(()) };
+    let code = reply.read().results[0].partitions[0].error_code;
     let is_too_long = code == ErrorCode::InvalidTopicException.code() && name.len() > MOVABLE_NAME_MAX;
     if !is_too_long && me.succeeded_for(key, code)? && me.scene.plan.is_single() {
         me.scene.log(key).moves_to = Some((path, me.scene.node(to).starts));
@@ -48,8 +48,8 @@ pub(crate) async fn await_moves(me: &mut Actor) -> Checked {
 /// Checks a node's log directories. True if no move is in progress.
 pub(super) async fn describe(me: &mut Actor, id: i32) -> Checked<bool> {
     let (keys, deleted) = (me.scene.named_partitions(), admin::names(me, TopicState::Deleted));
-    let Some(answer) = me.call(id, 4, &DescribeLogDirsRequest { topics: None }).await? else { return Ok(false) };
-    let response = answer.read();
+    let Some(reply) = me.call(id, 4, &DescribeLogDirsRequest { topics: None }).await? else { return Ok(false) };
+    let response = reply.read();
     let code = response.results.iter().map(|dir| dir.error_code).find(|code| *code != 0).unwrap_or(response.error_code);
     if !me.succeeded(code)? || !me.was_current {
         return Ok(false);

@@ -177,9 +177,9 @@ impl Member {
         // As in Kafka, a coordinator that is still loading accepts any classic heartbeat.
         let knows_members = me.scene.coordinates(to, &self.group) && me.scene.node(to).has_loaded_group(&self.group);
         self.sent_at = knows_members.then(|| me.now());
-        let answer = me.call(to, version, request).await?;
-        self.coordinator = answer.is_some().then_some(to);
-        Ok(answer)
+        let reply = me.call(to, version, request).await?;
+        self.coordinator = reply.is_some().then_some(to);
+        Ok(reply)
     }
 
     /// Whether `code` is a success. Reacts to an error as a consumer does.

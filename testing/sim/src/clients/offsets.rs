@@ -43,8 +43,8 @@ pub(crate) async fn commit_and_delete(mut me: Actor) -> Checked {
 
 /// Sends an OffsetFetch for one partition. `None` after an error.
 pub(crate) async fn fetch_one(me: &mut Actor, to: i32, request: &OffsetFetchRequest<'_>) -> Checked<Option<i64>> {
-    let Some(answer) = me.call(to, 7, request).await? else { return Ok(None) };
-    let response = answer.read();
+    let Some(reply) = me.call(to, 7, request).await? else { return Ok(None) };
+    let response = reply.read();
     let found = response.topics.first().and_then(|topic| topic.partitions.first());
     Ok(found.filter(|it| response.error_code == 0 && it.error_code == 0).map(|it| it.committed_offset))
 }
@@ -76,20 +76,20 @@ impl Offsets {
 
         let code = match change {
             Change::Commit(_, offset) => {
-                let answer = me.call(to, 8, &requests::offset_commit(self.group, &topic, key.index, offset)).await?;
-                answer.map(|it| it.read().topics[0].partitions[0].error_code)
+                let reply = me.call(to, 8, &requests::offset_commit(self.group, &topic, key.index, offset)).await?;
+                reply.map(|it| it.read().topics[0].partitions[0].error_code)
             }
             Change::Delete(_) => {
                 let partitions = vec![OffsetDeleteRequestPartition { partition_index: key.index }];
                 let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions }];
-                let answer = me.call(to, 0, &OffsetDeleteRequest { group_id: self.group.into(), topics }).await?;
-                let response = answer.as_ref().map(|it| it.read());
+                let reply = me.call(to, 0, &OffsetDeleteRequest { group_id: self.group.into(), topics }).await?;
+                let response = reply.as_ref().map(|it| it.read());
                 response
                     .map(|it| if it.error_code == 0 { it.topics[0].partitions[0].error_code } else { it.error_code })
             }
             Change::DeleteGroup => {
-                let answer = me.call(to, 2, &DeleteGroupsRequest { groups_names: vec![self.group.into()] }).await?;
-                answer.map(|it| it.read().results[0].error_code)
+                let reply = me.call(to, 2, &DeleteGroupsRequest { groups_names: vec![self.group.into()] }).await?;
+                reply.map(|it| it.read().results[0].error_code)
             }
         };
         // A deposed coordinator may find nothing to delete.
@@ -115,10 +115,10 @@ impl Offsets {
     async fn verify(&self, me: &mut Actor, to: i32) -> Checked<bool> {
         let groups = vec![OffsetFetchRequestGroup { group_id: self.group.into(), topics: None, ..Default::default() }];
         let coordinates = me.scene.coordinates(to, self.group);
-        let Some(answer) = me.call(to, 8, &OffsetFetchRequest { groups, ..Default::default() }).await? else {
+        let Some(reply) = me.call(to, 8, &OffsetFetchRequest { groups, ..Default::default() }).await? else {
             return Ok(false);
         };
-        let response = &answer.read().groups[0];
+        let response = &reply.read().groups[0];
         if !me.succeeded(response.error_code)? || !coordinates {
             return Ok(false);
         }

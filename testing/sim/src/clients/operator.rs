@@ -99,8 +99,8 @@ async fn delete_records(me: &mut Actor, leader: i32, key: PartitionKey) -> Check
 
     let request = DeleteRecordsRequest { timeout_ms: TIMEOUT_MS, ..requests::delete_records(&name, key.index, offset) };
     let sent_at = me.now();
-    let Some(answer) = me.call(leader, 2, &request).await? else { return Ok(()) };
-    let result = &answer.read().topics[0].partitions[0];
+    let Some(reply) = me.call(leader, 2, &request).await? else { return Ok(()) };
+    let result = &reply.read().topics[0].partitions[0];
     // A checkpoint that a fault has failed is retried only a while after that has ended.
     let had_faults = me.scene.fault_free_since.get().is_none_or(|since| since > sent_at);
     if result.error_code == ErrorCode::RequestTimedOut.code() && had_faults {

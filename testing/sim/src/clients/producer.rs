@@ -54,8 +54,8 @@ pub(crate) async fn idempotent(mut me: Actor) -> Checked {
 /// Requests a producer id from any node. No id is given out twice.
 async fn init_producer_id(me: &mut Actor) -> Checked<Option<i64>> {
     let (to, request) = (me.any_node(), InitProducerIdRequest { transactional_id: None, ..Default::default() });
-    let Some(answer) = me.call(to, 4, &request).await? else { return Ok(None) };
-    let response = answer.read();
+    let Some(reply) = me.call(to, 4, &request).await? else { return Ok(None) };
+    let response = reply.read();
     if !me.succeeded(response.error_code)? {
         return Ok(None);
     }
@@ -249,8 +249,8 @@ impl Session {
 
     /// A lost connection counts as a timeout. The caller judges the sequence errors of an idempotent producer.
     async fn receive(&mut self, me: &mut Actor, batch: &Batch) -> Checked<ErrorCode> {
-        let Some(answer) = me.receive::<ProduceRequest<'_>>().await? else { return Ok(ErrorCode::RequestTimedOut) };
-        let result = &answer.read().responses[0].partition_responses[0];
+        let Some(reply) = me.receive::<ProduceRequest<'_>>().await? else { return Ok(ErrorCode::RequestTimedOut) };
+        let result = &reply.read().responses[0].partition_responses[0];
         let code = result.error_code.try_into().unwrap_or(ErrorCode::UnknownServerError);
         me.scene.inspect(self.key)?;
         if is_sequence_error(code) && self.producer_id.is_some() {

@@ -32,8 +32,8 @@ impl Router {
 
     async fn leader(&self, me: &mut Actor, key: PartitionKey) -> Checked<Option<i32>> {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-        let Some(answer) = me.call(self.node, 12, &request).await? else { return Ok(None) };
-        let response = answer.read();
+        let Some(reply) = me.call(self.node, 12, &request).await? else { return Ok(None) };
+        let response = reply.read();
         let mut partitions = response.topics.iter().filter(|it| it.topic_id == key.topic).flat_map(|it| &it.partitions);
         Ok(partitions.find(|it| it.partition_index == key.index).map(|it| it.leader_id).filter(|id| *id >= 0))
     }

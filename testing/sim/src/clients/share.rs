@@ -34,8 +34,8 @@ pub(crate) async fn start(me: &mut Actor) -> Checked {
     let configs = [("share.auto.offset.reset", "earliest"), ("share.isolation.level", "read_committed")];
     let request = requests::set_configs(configs::GROUP, GROUP, &configs);
     me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
-    let answer = me.call(1, 1, &request).await?.ok_or("stuck: the share group cannot be configured")?;
-    let response = answer.read();
+    let reply = me.call(1, 1, &request).await?.ok_or("stuck: the share group cannot be configured")?;
+    let response = reply.read();
     ensure!(response.responses[0].error_code == 0, "refused: {response:?}");
     me.until(WAIT_TIMEOUT_MS, Scene::check_healthy).await?;
 
@@ -71,9 +71,9 @@ async fn monitor(mut me: Actor) -> Checked {
     while !is_drained(&me.scene) {
         me.sleep_about(300).await;
         let Some(to) = me.find_coordinator(GROUP, 0).await? else { continue };
-        let Some(answer) = me.call(to, 1, &request).await? else { continue };
+        let Some(reply) = me.call(to, 1, &request).await? else { continue };
 
-        let response = answer.read();
+        let response = reply.read();
         tracing::info!("{:?}", response.groups);
         for topic in response.groups.iter().flat_map(|group| &group.topics) {
             for partition in topic.partitions.iter().filter(|it| it.error_code == 0) {
@@ -112,8 +112,8 @@ async fn send_heartbeats(mut me: Actor, member: Rc<Member>) -> Checked {
             subscribed_topic_names: is_full.then(|| vec![PERMANENT_TOPIC.into(), LEDGER_TOPIC.into()]),
             ..Default::default()
         };
-        let Some(answer) = me.call(to, 1, &request).await? else { continue };
-        let response = answer.read();
+        let Some(reply) = me.call(to, 1, &request).await? else { continue };
+        let response = reply.read();
         tracing::info!(epoch, code = response.error_code, ?response.assignment, "{}: heartbeat at node {to}", me.name);
 
         let fenced = [ErrorCode::UnknownMemberId, ErrorCode::FencedMemberEpoch, ErrorCode::GroupIdNotFound];

@@ -119,8 +119,8 @@ impl Producer {
             let node =
                 if has_stale_coordinator { Some(self.me.any_node()) } else { find(&mut self.me, self.id, to).await? };
             if let Some(node) = node {
-                let answer = self.me.call(node, version, request).await?;
-                let code = answer.map(|it| Code::try_from(read(it.read())).unwrap_or(Code::UnknownServerError));
+                let reply = self.me.call(node, version, request).await?;
+                let code = reply.map(|it| Code::try_from(read(it.read())).unwrap_or(Code::UnknownServerError));
                 tracing::info!(
                     "{} with {}/{}: {:?} at node {node}: {code:?}",
                     self.id,
@@ -159,9 +159,9 @@ impl Producer {
         let request =
             InitProducerIdRequest { producer_id, producer_epoch, ..requests::init_producer_id(self.id, TIMEOUT_MS) };
         let mut given = (-1, -1);
-        let read = |answer: InitProducerIdResponse| {
-            given = (answer.producer_id, answer.producer_epoch);
-            answer.error_code
+        let read = |response: InitProducerIdResponse| {
+            given = (response.producer_id, response.producer_epoch);
+            response.error_code
         };
         let is_initialized = self.call(To::Coordinator, 5, &request, read).await?;
         (self.producer_id, self.epoch) = given;
@@ -276,9 +276,9 @@ impl Producer {
     async fn end(&mut self, committed: bool) -> Checked<bool> {
         let request = self.transactional().end(committed);
         let mut next = (-1, -1);
-        let read = |answer: EndTxnResponse| {
-            next = (answer.producer_id, answer.producer_epoch);
-            answer.error_code
+        let read = |response: EndTxnResponse| {
+            next = (response.producer_id, response.producer_epoch);
+            response.error_code
         };
         let has_ended = self.call(To::Coordinator, if self.bumps_epoch { 5 } else { 4 }, &request, read).await?;
         if has_ended && self.bumps_epoch {

@@ -360,7 +360,7 @@ impl Run {
         let slot = self.shard().read(id, from, max_bytes);
         let slices = match self.until("a read", &slot)? {
             Err(ReadError::STALE_PLAN) => return Ok(None),
-            answer => answer.map_err(|error| self.model(name).read_error(from, &error))?,
+            reply => reply.map_err(|error| self.model(name).read_error(from, &error))?,
         };
         if slices.is_empty() && self.shard().set().offsets(id).start > from {
             return Ok(None);

@@ -173,8 +173,8 @@ impl Client {
         let now = self.instant(now);
         self.quic.handle_timeout(now);
         while let Some(event) = self.quic.poll_endpoint_events() {
-            if let Some(answer) = self.endpoint.handle_event(self.handle, event) {
-                self.quic.handle_event(answer);
+            if let Some(reply) = self.endpoint.handle_event(self.handle, event) {
+                self.quic.handle_event(reply);
             }
         }
         while let Some(event) = self.quic.poll() {

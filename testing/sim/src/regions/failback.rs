@@ -91,8 +91,8 @@ async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str, old_cou
     set(me, 1, &[(ROLE, "follower"), (PEER, &peer)], RegionRole::follows).await?;
     await_baseline(me, 1).await?;
 
-    let answer = me.call(PRIMARY, 2, &requests::init_producer_id(ID, 60_000)).await?.ok_or("no producer id")?;
-    let producer = (answer.read().producer_id, answer.read().producer_epoch);
+    let reply = me.call(PRIMARY, 2, &requests::init_producer_id(ID, 60_000)).await?.ok_or("no producer id")?;
+    let producer = (reply.read().producer_id, reply.read().producer_epoch);
     let builder = BatchBuilder::new().producer(producer.0, producer.1, 0).transactional();
     let batch = me.scene.batch(builder, None, Some(b"revoked"));
     let request = ProduceRequest { transactional_id: Some(ID.into()), ..requests::produce(STREAM, 0, &batch) };
@@ -110,8 +110,8 @@ async fn follow_with_open_transaction(me: &mut Actor, local_bytes: &str, old_cou
 }
 
 async fn end(me: &mut Actor, producer: (i64, i16)) -> Checked {
-    let answer = me.call(PRIMARY, 5, &Transactional(ID, producer).end(true)).await?.ok_or("no response to EndTxn")?;
-    ensure!(answer.read().error_code == 0, "the commit fails with {}", answer.read().error_code);
+    let reply = me.call(PRIMARY, 5, &Transactional(ID, producer).end(true)).await?.ok_or("no response to EndTxn")?;
+    ensure!(reply.read().error_code == 0, "the commit fails with {}", reply.read().error_code);
     Ok(())
 }
 

@@ -42,8 +42,8 @@ async fn transact(me: &mut Actor, region: usize) -> Checked {
     let ((Some(groups), Some(to)), Some(leader)) = (nodes, leader(&me.scene, region, (TOPIC, index))) else {
         return Ok(());
     };
-    let Some(answer) = me.call(to, 2, &requests::init_producer_id(id, 5_000)).await? else { return Ok(()) };
-    let producer = answer.read();
+    let Some(reply) = me.call(to, 2, &requests::init_producer_id(id, 5_000)).await? else { return Ok(()) };
+    let producer = reply.read();
     let (0, producer_id, producer_epoch) = (producer.error_code, producer.producer_id, producer.producer_epoch) else {
         return Ok(());
     };
@@ -68,8 +68,8 @@ async fn transact(me: &mut Actor, region: usize) -> Checked {
 
 async fn check(me: &mut Actor, group: &str, region: usize) -> Checked {
     let Some(to) = find_coordinator(me, region, group, 0).await? else { return Ok(()) };
-    let Some(answer) = me.call(to, 7, &requests::offset_fetch(group, TOPIC, 0)).await? else { return Ok(()) };
-    let position = answer.read().topics.first().and_then(|topic| {
+    let Some(reply) = me.call(to, 7, &requests::offset_fetch(group, TOPIC, 0)).await? else { return Ok(()) };
+    let position = reply.read().topics.first().and_then(|topic| {
         let (index, offset) = topic.partitions.first()?.metadata.as_deref()?.split_once(' ')?;
         index.parse::<i32>().ok().zip(offset.parse::<i64>().ok())
     });
@@ -77,8 +77,8 @@ async fn check(me: &mut Actor, group: &str, region: usize) -> Checked {
 
     let Some(to) = leader(&me.scene, region, (TOPIC, partition_index)) else { return Ok(()) };
     let request = ListOffsetsRequest { isolation_level: 1, ..requests::list_offsets(TOPIC, partition_index, -1) };
-    let Some(answer) = me.call(to, 7, &request).await? else { return Ok(()) };
-    let stable = &answer.read().topics[0].partitions[0];
+    let Some(reply) = me.call(to, 7, &request).await? else { return Ok(()) };
+    let stable = &reply.read().topics[0].partitions[0];
     ensure!(
         stable.error_code != 0 || stable.offset > output,
         "offset ahead: region {region} has the group offset for output {output}, but partition {partition_index} is stable only below {}",

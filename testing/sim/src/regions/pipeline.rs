@@ -141,8 +141,8 @@ impl Session {
         let found = find_coordinator(me, region, job.id, 1).await?.zip(find_coordinator(me, region, job.id, 0).await?);
         let Some(coordinators) = found else { return Ok(None) };
         let init = requests::init_producer_id(job.id, 5_000);
-        let Some(answer) = me.call(coordinators.0, 2, &init).await? else { return Ok(None) };
-        let response = answer.read();
+        let Some(reply) = me.call(coordinators.0, 2, &init).await? else { return Ok(None) };
+        let response = reply.read();
 
         let (producer, bumps_epoch) = ((response.producer_id, response.producer_epoch), me.rng.coin());
         let position = position(me, region, job).await?.filter(|_| response.error_code == 0);
@@ -173,17 +173,17 @@ impl Session {
         let producer = Transactional(id, self.producer);
         let commit = producer.commit_offset(id, STREAM, input, next);
         let version = if self.bumps_epoch { 5 } else { 3 };
-        let Some(answer) = me.call(self.coordinators.1, version, &commit).await? else { return Ok(None) };
-        if answer.read().topics[0].partitions[0].error_code != 0 {
+        let Some(reply) = me.call(self.coordinators.1, version, &commit).await? else { return Ok(None) };
+        if reply.read().topics[0].partitions[0].error_code != 0 {
             return Ok(None);
         }
 
         me.sleep_about(30).await;
         let committed = me.rng.below(4) > 0;
-        let Some(answer) = me.call(self.coordinators.0, version, &producer.end(committed)).await? else {
+        let Some(reply) = me.call(self.coordinators.0, version, &producer.end(committed)).await? else {
             return Ok(None);
         };
-        let ended = answer.read();
+        let ended = reply.read();
         if self.bumps_epoch {
             self.producer = (ended.producer_id, ended.producer_epoch);
         } else {
@@ -198,13 +198,13 @@ impl Session {
     async fn add_partitions(&self, me: &mut Actor) -> Checked<bool> {
         let producer = Transactional(self.job.id, self.producer);
         let add = producer.add_partitions(&[(STREAM, &self.job.outputs[..]), (STATE, &[0])]);
-        let Some(answer) = me.call(self.coordinators.0, 3, &add).await? else { return Ok(false) };
-        let results = answer.read().results_by_topic_v3_and_below;
+        let Some(reply) = me.call(self.coordinators.0, 3, &add).await? else { return Ok(false) };
+        let results = reply.read().results_by_topic_v3_and_below;
         let are_added = results.iter().flat_map(|it| &it.results_by_partition).all(|it| it.partition_error_code == 0);
 
         let add = producer.add_offsets(self.job.id);
-        let Some(answer) = me.call(self.coordinators.0, 3, &add).await? else { return Ok(false) };
-        Ok(are_added && answer.read().error_code == 0)
+        let Some(reply) = me.call(self.coordinators.0, 3, &add).await? else { return Ok(false) };
+        Ok(are_added && reply.read().error_code == 0)
     }
 }
 
@@ -265,8 +265,8 @@ async fn read(
     let partition_max_bytes = me.pick(&[1 << 10, 1 << 20]);
     let request =
         FetchRequest { isolation_level: 1, ..requests::fetch_many([(at.0, at.1, offset)], partition_max_bytes) };
-    let Some(answer) = me.call(to, 12, &request).await? else { return Ok(None) };
-    let part = &answer.read().responses[0].partitions[0];
+    let Some(reply) = me.call(to, 12, &request).await? else { return Ok(None) };
+    let part = &reply.read().responses[0].partitions[0];
 
     let mut aborted = part.aborted_transactions.clone().unwrap_or_default();
     let (mut skipped, mut records) = (BTreeSet::new(), Vec::new());

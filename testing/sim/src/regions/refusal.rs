@@ -23,8 +23,8 @@ pub(super) async fn deny(me: &mut Actor, primary: usize) -> Checked {
         permission_type: permission as i8,
     });
     let request = CreateAclsRequest { creations: creations.collect() };
-    let answer = me.call(ids(&me.scene, primary)[0], 2, &request).await?.ok_or("stuck: CreateAcls has no response")?;
-    let results = answer.read().results;
+    let reply = me.call(ids(&me.scene, primary)[0], 2, &request).await?.ok_or("stuck: CreateAcls has no response")?;
+    let results = reply.read().results;
     ensure!(results.iter().all(|it| it.error_code == 0), "stuck: CreateAcls returns {results:?}");
 
     me.until(WAIT_TIMEOUT_MS, |scene| {

@@ -121,8 +121,8 @@ impl Member {
             topic_partitions: Some(Vec::from_iter(self.owns.then_some(owned))),
             ..Default::default()
         };
-        let answer = me.call(self.coordinator, 1, &request).await?.ok_or("no response")?;
-        let response = answer.read();
+        let reply = me.call(self.coordinator, 1, &request).await?.ok_or("no response")?;
+        let response = reply.read();
         ensure!(response.error_code == 0, "the {} gets {response:?}", self.id);
 
         self.epoch = response.member_epoch;

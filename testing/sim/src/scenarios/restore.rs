@@ -42,9 +42,8 @@ async fn fence(me: &Actor) -> Checked {
 async fn first_offset(me: &mut Actor, id: i32) -> Checked<i64> {
     let mut fetch_offset = 0;
     loop {
-        let answer =
-            me.call(id, 12, &requests::fetch_many([("t0", 0, fetch_offset)], 1)).await?.ok_or("no response")?;
-        let records = &answer.read().responses[0].partitions[0].records;
+        let reply = me.call(id, 12, &requests::fetch_many([("t0", 0, fetch_offset)], 1)).await?.ok_or("no response")?;
+        let records = &reply.read().responses[0].partitions[0].records;
         let batch = iter_batches(records.bytes().unwrap_or_default()).next().ok_or("no records")??;
         if batch.record_count() > 0 {
             return Ok(batch.base_offset());

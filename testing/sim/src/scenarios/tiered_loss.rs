@@ -190,8 +190,8 @@ async fn searches_follow_their_records(me: &mut Actor) -> Checked {
             while local_start(&me.scene, FIRST) == 0 {
                 ensure!(me.now() < deadline, "stuck: the backlog is not deleted");
                 me.sleep_about(2).await;
-                let Some(answer) = me.call(FIRST, 7, &requests::list_offsets("t0", 0, 1)).await? else { continue };
-                let found = &answer.read().topics[0].partitions[0];
+                let Some(reply) = me.call(FIRST, 7, &requests::list_offsets("t0", 0, 1)).await? else { continue };
+                let found = &reply.read().topics[0].partitions[0];
                 ensure!(found.error_code != 0 || found.offset == 0, "a search for the first record finds {found:?}");
             }
             Ok(())
@@ -258,8 +258,8 @@ async fn check_serves_from(me: &mut Actor, id: i32, mut offset: i64, wanted: &Ba
         );
         me.sleep(20).await;
         let request = FetchRequest { max_wait_ms: 200, min_bytes: 1, ..requests::fetch_many([("t0", 0, offset)], 1) };
-        let Some(answer) = me.call(id, 12, &request).await? else { continue };
-        let records = &answer.read().responses[0].partitions[0].records;
+        let Some(reply) = me.call(id, 12, &request).await? else { continue };
+        let records = &reply.read().responses[0].partitions[0].records;
         for batch in iter_batches(records.bytes().unwrap_or_default()).map_while(Result::ok) {
             found.extend((!batch.is_control() && batch.record_count() > 0).then(|| (batch.base_offset(), batch.crc())));
             offset = batch.next_offset();

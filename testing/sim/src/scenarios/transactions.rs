@@ -90,8 +90,8 @@ async fn open(me: &mut Actor) -> Checked<(Transaction, i32)> {
 
     let transaction = Transaction::begin(me, coordinator).await?;
     transaction.send_batch(me, leader);
-    let answer = me.receive::<ProduceRequest<'_>>().await?.ok_or("no response")?;
-    let code = answer.read().responses[0].partition_responses[0].error_code;
+    let reply = me.receive::<ProduceRequest<'_>>().await?.ok_or("no response")?;
+    let code = reply.read().responses[0].partition_responses[0].error_code;
     ensure!(code == 0, "the first batch gets {}", name_of(code));
     Ok((transaction, leader))
 }
@@ -109,8 +109,8 @@ impl Transaction {
         let request = requests::init_producer_id(ID, 60_000);
         let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
         let (producer_id, producer_epoch) = loop {
-            let answer = me.call(coordinator, 4, &request).await?.ok_or("no response")?;
-            let response = answer.read();
+            let reply = me.call(coordinator, 4, &request).await?.ok_or("no response")?;
+            let response = reply.read();
             if me.succeeded(response.error_code)? {
                 break (response.producer_id, response.producer_epoch);
             }
@@ -135,16 +135,16 @@ impl Transaction {
     async fn end(self, me: &mut Actor) -> Checked<ErrorCode> {
         let Transaction { coordinator, producer_id, producer_epoch } = self;
         let request = Transactional(ID, (producer_id, producer_epoch)).end(true);
-        let Some(answer) = me.call(coordinator, 4, &request).await? else { return Ok(ErrorCode::RequestTimedOut) };
-        Ok(answer.read().error_code.try_into().unwrap_or(ErrorCode::UnknownServerError))
+        let Some(reply) = me.call(coordinator, 4, &request).await? else { return Ok(ErrorCode::RequestTimedOut) };
+        Ok(reply.read().error_code.try_into().unwrap_or(ErrorCode::UnknownServerError))
     }
 }
 
 async fn stable_offset_and_end(me: &mut Actor, id: i32) -> Checked<(i64, i64)> {
     let request = FetchRequest { isolation_level: 1, ..requests::fetch_many([("t0", 0, 0)], 0) };
     me.disconnect();
-    let answer = me.call(id, 12, &request).await?.ok_or("no response")?;
-    let partition = &answer.read().responses[0].partitions[0];
+    let reply = me.call(id, 12, &request).await?.ok_or("no response")?;
+    let partition = &reply.read().responses[0].partitions[0];
     Ok((partition.last_stable_offset, partition.high_watermark))
 }
 

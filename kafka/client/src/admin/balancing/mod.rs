@@ -28,8 +28,8 @@ const SUBTRACT: i8 = 3;
 /// has no balancer.
 pub fn status(client: &mut Client) -> Result<Status, Error> {
     let request = PrivateCall::Balancer.request(None);
-    let answer = client.active(&request, |response| response.results.first().map_or(0, |it| it.error_code))?;
-    let response = answer.read();
+    let reply = client.active(&request, |response| response.results.first().map_or(0, |it| it.error_code))?;
+    let response = reply.read();
 
     let what = || "the balancer".to_owned();
     let unsupported = || Error::Refused {
@@ -91,8 +91,8 @@ fn alter(client: &mut Client, key: &str, config_operation: i8, value: &str) -> R
     let configs = vec![AlterableConfig { name: key.into(), config_operation, value: Some(value.into()) }];
     let request = BROKER_DEFAULTS.alter_request(configs, false);
     client.retrying(|client| {
-        let answer = client.any(&request)?;
-        let response = answer.read();
+        let reply = client.any(&request)?;
+        let response = reply.read();
         let result = response.responses.first().ok_or_else(|| Error::omitted(key.to_owned()))?;
         Error::check(result.error_code, result.error_message.as_deref(), || key.to_owned())
     })

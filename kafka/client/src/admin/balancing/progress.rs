@@ -52,8 +52,8 @@ fn sizes(
 
     let mut sizes = HashMap::new();
     for broker in client.metadata(crate::Topics::None)?.brokers.iter().filter(|it| involved.contains(&it.id)) {
-        let Ok(answer) = client.broker_within(broker.id, &request, SIZES_TIMEOUT) else { continue };
-        for topic in answer.read().results.iter().flat_map(|dir| &dir.topics) {
+        let Ok(reply) = client.broker_within(broker.id, &request, SIZES_TIMEOUT) else { continue };
+        for topic in reply.read().results.iter().flat_map(|dir| &dir.topics) {
             for row in topic.partitions.iter().filter(|row| !row.is_future_key) {
                 sizes.insert(
                     (topic.name.to_string(), row.partition_index, broker.id),

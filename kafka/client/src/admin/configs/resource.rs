@@ -170,8 +170,8 @@ impl Resource {
     pub fn read(&self, client: &mut Client, all: bool) -> Result<Vec<Entry>, Error> {
         let request =
             DescribeConfigsRequest { include_synonyms: true, ..describe_request(self.kind.code(), [&*self.name]) };
-        let answer = self.send(client, &request)?;
-        let response = answer.read();
+        let reply = self.send(client, &request)?;
+        let response = reply.read();
         let result = response.results.first().ok_or_else(|| Error::omitted(self.shown()))?;
         Error::check(result.error_code, result.error_message.as_deref(), || self.shown())?;
         let mut entries: Vec<Entry> = result.configs.iter().map(Entry::new).collect();
@@ -186,8 +186,8 @@ impl Resource {
     pub fn entry(&self, client: &mut Client, key: &str) -> Result<Option<Entry>, Error> {
         let mut request = describe_request(self.kind.code(), [&*self.name]);
         request.resources[0].configuration_keys = Some(vec![key.into()]);
-        let answer = self.send(client, &request)?;
-        let response = answer.read();
+        let reply = self.send(client, &request)?;
+        let response = reply.read();
         Ok(response.results.first().and_then(|result| result.configs.iter().find(|it| it.name == key)).map(Entry::new))
     }
 
@@ -195,15 +195,15 @@ impl Resource {
     pub fn value_on(&self, client: &mut Client, broker: i32, key: &str, timeout: Duration) -> Option<String> {
         let mut request = describe_request(self.kind.code(), [&*self.name]);
         request.resources[0].configuration_keys = Some(vec![key.into()]);
-        let answer = client.broker_within(broker, &request, timeout).ok()?;
-        answer.read().results.first()?.configs.first()?.value.as_deref().map(str::to_owned)
+        let reply = client.broker_within(broker, &request, timeout).ok()?;
+        reply.read().results.first()?.configs.first()?.value.as_deref().map(str::to_owned)
     }
 
     /// Alters configs, or only validates the changes.
     pub fn change(&self, client: &mut Client, changes: &[Change], validate_only: bool) -> Result<(), Error> {
         let request = self.alter_request(changes.iter().map(Change::row).collect(), validate_only);
-        let answer = self.send(client, &request)?;
-        let response = answer.read();
+        let reply = self.send(client, &request)?;
+        let response = reply.read();
         let result = response.responses.first().ok_or_else(|| Error::omitted(self.shown()))?;
         Error::check(result.error_code, result.error_message.as_deref(), || self.shown())
     }
@@ -339,8 +339,8 @@ fn with_configs(client: &mut Client, kind: Kind) -> Result<Vec<String>, Error> {
     // The first version of this API knew client metrics only and had no list of types.
     let is_first = client.bootstrap_connection()?.version_for::<ListConfigResourcesRequest>()? == 0;
     let resource_types = if is_first { Vec::new() } else { vec![kind.code()] };
-    let answer = client.any(&ListConfigResourcesRequest { resource_types })?;
-    let response = answer.read();
+    let reply = client.any(&ListConfigResourcesRequest { resource_types })?;
+    let response = reply.read();
     Error::check(response.error_code, None, || format!("the list of {}", kind.plural()))?;
     let of_kind = response.config_resources.iter().filter(|row| is_first || row.resource_type == kind.code());
     Ok(of_kind.map(|row| row.resource_name.to_string()).collect())
@@ -355,8 +355,8 @@ fn lists_all_kinds(client: &mut Client) -> Result<bool, Error> {
 fn groups(client: &mut Client) -> Result<Vec<String>, Error> {
     let mut names = Vec::new();
     for broker in client.metadata(Topics::None)?.brokers {
-        let answer = client.broker(broker.id, &ListGroupsRequest::default())?;
-        let response = answer.read();
+        let reply = client.broker(broker.id, &ListGroupsRequest::default())?;
+        let response = reply.read();
         Error::check(response.error_code, None, || format!("the groups of broker {}", broker.id))?;
         names.extend(response.groups.iter().map(|group| group.group_id.to_string()));
     }

@@ -131,9 +131,8 @@ fn list_once(client: &mut Client, states: &[String], types: &[String]) -> Result
 /// The groups that one broker coordinates, without retries.
 pub fn list_on(client: &mut Client, broker: i32, states: &[String], types: &[String]) -> Result<Vec<Listed>, Error> {
     let text = |all: &[String]| all.iter().map(|one| one.clone().into()).collect();
-    let answer =
-        client.broker(broker, &ListGroupsRequest { states_filter: text(states), types_filter: text(types) })?;
-    let response = answer.read();
+    let reply = client.broker(broker, &ListGroupsRequest { states_filter: text(states), types_filter: text(types) })?;
+    let response = reply.read();
     Error::check(response.error_code, None, || format!("groups of broker {broker}"))?;
     Ok(listed_in(&response))
 }
@@ -195,11 +194,11 @@ fn describe_consumer(client: &mut Client, id: &str, broker: &Broker) -> Result<C
         return Ok(ConsumerDescription::NotConsumerGroup(None));
     }
     let request = ConsumerGroupDescribeRequest { group_ids: vec![id.into()], include_authorized_operations: false };
-    let answer = match client.broker(broker.id, &request) {
+    let reply = match client.broker(broker.id, &request) {
         Err(Error::NotServed { .. }) => return Ok(ConsumerDescription::NotConsumerGroup(None)),
-        answer => answer?,
+        reply => reply?,
     };
-    let response = answer.read();
+    let response = reply.read();
     let Some(group) = response.groups.into_iter().next() else {
         return Ok(ConsumerDescription::NotConsumerGroup(None));
     };
@@ -242,10 +241,10 @@ pub(super) fn consumer_member(member: &consumer_group_describe::Member<'_>) -> M
 
 fn describe_classic(client: &mut Client, id: &str, broker: &Broker) -> Result<Group, Error> {
     let request = DescribeGroupsRequest { groups: vec![id.into()], include_authorized_operations: false };
-    let answer = client.broker(broker.id, &request)?;
+    let reply = client.broker(broker.id, &request)?;
     let what = || format!("group `{id}`");
     let not_found = ErrorCode::GroupIdNotFound.code();
-    let response = answer.read();
+    let response = reply.read();
     let Some(group) = response.groups.into_iter().next() else {
         return Err(Error::refused(ErrorCode::GroupIdNotFound, what()));
     };
@@ -338,8 +337,8 @@ fn committed_at(
         });
         OffsetFetchRequest { group_id: id.into(), topics, require_stable, ..OffsetFetchRequest::default() }
     };
-    let answer = client.broker(broker, &request)?;
-    let response = answer.read();
+    let reply = client.broker(broker, &request)?;
+    let response = reply.read();
     let what = || format!("offsets of group `{id}`");
     Error::check(response.error_code, None, what)?;
     response.groups.iter().try_for_each(|group| Error::check(group.error_code, None, what))?;

@@ -78,7 +78,7 @@ fn collect_status(client: &mut Client) -> Result<Status, Error> {
     let names: Vec<&str> = cluster.topics.iter().map(|topic| topic.name.as_str()).collect();
     let mut topics = read::without_controller(client, &names)?;
     let quorum =
-        match client.any_within(&quorum::request(), QUORUM_TIMEOUT).and_then(|answer| Quorum::new(&answer.read())) {
+        match client.any_within(&quorum::request(), QUORUM_TIMEOUT).and_then(|reply| Quorum::new(&reply.read())) {
             Ok(quorum) => Some(quorum),
             Err(error) if error.is_retriable() || matches!(error, Error::Late { .. }) => None,
             Err(error) => return Err(error),

@@ -99,7 +99,7 @@ fn without_metadata(client: &mut Client, mut brokers: Vec<i32>) -> Vec<i32> {
         }
         std::thread::sleep(PAUSE);
         let response = client.any_within(&quorum::request(), TIMEOUT);
-        let Ok(quorum) = response.and_then(|answer| Quorum::new(&answer.read())) else { break };
+        let Ok(quorum) = response.and_then(|reply| Quorum::new(&reply.read())) else { break };
         brokers.retain(|id| quorum.observers.iter().chain(&quorum.voters).all(|replica| replica.replica_id != *id));
     }
     brokers

@@ -32,8 +32,8 @@ pub fn create(client: &mut Client, topic: &NewTopic, validate_only: bool) -> Res
         validate_only,
     };
     let codes = |response: &CreateTopicsResponse<'_>| response.topics.iter().map(|row| row.error_code).collect();
-    let answer = client.retrying(|client| client.controller(&request, codes))?;
-    let response = answer.read();
+    let reply = client.retrying(|client| client.controller(&request, codes))?;
+    let response = reply.read();
     let result = response.topics.first().ok_or_else(|| Error::omitted(format!("topic `{}`", topic.name)))?;
     Error::check(result.error_code, result.error_message.as_deref(), || format!("topic `{}`", topic.name))
 }
@@ -91,8 +91,8 @@ pub fn grow(client: &mut Client, topics: &[MorePartitions]) -> Result<Vec<PerTop
         validate_only: false,
     };
     let codes = |response: &CreatePartitionsResponse<'_>| response.results.iter().map(|row| row.error_code).collect();
-    let answer = client.controller(&request, codes)?;
-    let response = answer.read();
+    let reply = client.controller(&request, codes)?;
+    let response = reply.read();
     let result = |name: &str| {
         let what = || format!("topic `{name}`");
         let row = response.results.iter().find(|row| row.name == name);
@@ -115,8 +115,8 @@ pub fn delete(client: &mut Client, names: &[&str]) -> Result<Vec<PerTopic>, Erro
         timeout_ms: client.settings().request_timeout_ms(),
     };
     let codes = |response: &DeleteTopicsResponse<'_>| response.responses.iter().map(|row| row.error_code).collect();
-    let answer = client.controller(&request, codes)?;
-    let response = answer.read();
+    let reply = client.controller(&request, codes)?;
+    let response = reply.read();
     let result = |name: &str| {
         let what = || format!("topic `{name}`");
         let row = response.responses.iter().find(|row| row.name.as_deref() == Some(name));
@@ -143,12 +143,12 @@ mod tests {
             let error_code = if is_controller { 0 } else { ErrorCode::NotController.code() };
             let row = DeletableTopicResult { name: Some("t".into()), error_code, ..DeletableTopicResult::default() };
             let response = DeleteTopicsResponse { responses: vec![row], ..DeleteTopicsResponse::default() };
-            peer.answer(request, |w, version| response.encode(w, version).expect("an answer"));
+            peer.answer(request, |w, version| response.encode(w, version).expect("a response"));
             true
         });
         let settings = Settings { bootstrap: vec![address], ..Settings::default() };
         let mut client = Client::connect(settings).expect("a broker");
-        let outcome = delete(&mut client, &["t"]).expect("an answer");
+        let outcome = delete(&mut client, &["t"]).expect("a response");
         outcome[0].1.as_ref().expect("the controller deletes it");
     }
 }

@@ -161,8 +161,8 @@ pub fn by_id(client: &mut Client, id: Uuid) -> Result<Option<Described>, Error> 
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
-    let answer = client.any(&request)?;
-    let response = answer.read();
+    let reply = client.any(&request)?;
+    let response = reply.read();
     let Some(found) = response.topics.first() else { return Ok(None) };
     if found.error_code == ErrorCode::UnknownTopicId.code() {
         return Ok(None);
@@ -189,8 +189,8 @@ fn paged(client: &mut Client, names: &[&str], page_size: i32) -> Result<Vec<With
                 .as_ref()
                 .map(|(topic, partition)| Cursor { topic_name: topic.as_str().into(), partition_index: *partition }),
         };
-        let answer = client.any(&request)?;
-        let response = answer.read();
+        let reply = client.any(&request)?;
+        let response = reply.read();
         for topic in &response.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             Error::check(topic.error_code, None, || format!("topic `{name}`"))?;
@@ -257,9 +257,9 @@ pub fn configs<'a>(
     topics: impl Iterator<Item = &'a Topic>,
 ) -> Result<HashMap<String, Vec<Entry>>, Error> {
     let request = describe_request(Kind::Topics.code(), topics.map(|topic| topic.name.as_str()));
-    let answer = client.any(&request)?;
+    let reply = client.any(&request)?;
     let mut configs = HashMap::new();
-    for result in answer.read().results {
+    for result in reply.read().results {
         let name = &result.resource_name;
         Error::check(result.error_code, result.error_message.as_deref(), || format!("the settings of topic `{name}`"))?;
         configs.insert(name.to_string(), result.configs.iter().map(Entry::new).collect());

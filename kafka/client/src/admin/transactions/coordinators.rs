@@ -56,8 +56,8 @@ pub(super) fn list_on(
 ) -> Result<Vec<Listed>, Error> {
     let mut listed = Vec::new();
     for &coordinator in brokers {
-        let answer = client.broker(coordinator, filters)?;
-        let response = answer.read();
+        let reply = client.broker(coordinator, filters)?;
+        let response = reply.read();
         Error::check(response.error_code, None, || format!("the transactions of broker {coordinator}"))?;
         listed.extend(response.transaction_states.iter().map(|row| Listed {
             id: row.transactional_id.to_string(),
@@ -73,8 +73,8 @@ pub(super) fn list_on(
 pub fn describe(client: &mut Client, id: &str) -> Result<Transaction, Error> {
     client.retrying(|client| {
         let coordinator = client.coordinator(CoordinatorKind::Transaction, id)?;
-        let answer = client.broker(coordinator, &DescribeTransactionsRequest { transactional_ids: vec![id.into()] })?;
-        let response = answer.read();
+        let reply = client.broker(coordinator, &DescribeTransactionsRequest { transactional_ids: vec![id.into()] })?;
+        let response = reply.read();
         let row = response.transaction_states.iter().find(|row| row.transactional_id == id);
         let row = row.ok_or_else(|| Error::omitted(named(id)))?;
         Error::check(row.error_code, None, || named(id))?;

@@ -121,8 +121,8 @@ pub fn abort(client: &mut Client, place: &TopicPartition, marker: Marker) -> Res
     };
     client.retrying(|client| {
         let leader = client.metadata(Topics::Named(&[&place.topic]))?.leader(&place.topic, place.partition)?;
-        let answer = client.broker(leader, &request)?;
-        let response = answer.read();
+        let reply = client.broker(leader, &request)?;
+        let response = reply.read();
         let row = response.markers.iter().flat_map(|marker| &marker.topics).flat_map(|topic| &topic.partitions).next();
         Error::check(row.ok_or_else(|| Error::omitted(place.to_string()))?.error_code, None, || place.to_string())
     })
@@ -134,8 +134,8 @@ fn request_producers(client: &mut Client, broker: i32, places: &[(&str, i32, ())
         let topics = crate::grouped(places.iter().map(|&(topic, partition, ())| (topic, partition)));
         let topics =
             topics.into_iter().map(|(name, partition_indexes)| TopicRequest { name: name.into(), partition_indexes });
-        let answer = client.broker(broker, &DescribeProducersRequest { topics: topics.collect() })?;
-        let response = answer.read();
+        let reply = client.broker(broker, &DescribeProducersRequest { topics: topics.collect() })?;
+        let response = reply.read();
         for &(name, partition, ()) in places {
             let topics = response.topics.iter().filter(|topic| topic.name == name);
             let row = topics.flat_map(|topic| &topic.partitions).find(|row| row.partition_index == partition);

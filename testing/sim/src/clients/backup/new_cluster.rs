@@ -290,8 +290,8 @@ pub(crate) async fn send_steps(me: &mut Actor, request: &IncrementalAlterConfigs
     let deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
     loop {
         let to = me.any_node();
-        let answer = me.call(to, 1, request).await?;
-        let results = answer.as_ref().map(|it| it.read().responses);
+        let reply = me.call(to, 1, request).await?;
+        let results = reply.as_ref().map(|it| it.read().responses);
         if results.as_ref().is_some_and(|all| all.iter().all(|it| it.error_code == 0)) {
             return Ok(());
         }
@@ -322,9 +322,9 @@ async fn append_all(
                 ProduceRequest { timeout_ms: TIMEOUT_MS, ..requests::produce(topic, key.index, &batches) };
             request.topic_data[0].partition_data[0].mirror_at = end;
             if !batches.is_empty()
-                && let Some(answer) = me.call(to, 12, &request).await?
+                && let Some(reply) = me.call(to, 12, &request).await?
             {
-                let result = &answer.read().responses[0].partition_responses[0];
+                let result = &reply.read().responses[0].partition_responses[0];
                 if result.error_code == 0 {
                     deadline = me.now().plus_millis(WAIT_TIMEOUT_MS);
                     continue;
@@ -378,8 +378,8 @@ async fn fetch_all(me: &mut Actor, id: i32, key: PartitionKey, log: &RestoredLog
             key.index
         );
         let request = requests::fetch_by_id(key.topic, key.index, offset, 1 << 20);
-        let answer = me.call(id, 13, &FetchRequest { max_wait_ms: 200, min_bytes: 1, ..request }).await?;
-        let response = answer.as_ref().map(|it| it.read());
+        let reply = me.call(id, 13, &FetchRequest { max_wait_ms: 200, min_bytes: 1, ..request }).await?;
+        let response = reply.as_ref().map(|it| it.read());
         let part = response.as_ref().and_then(|it| it.responses.first()?.partitions.first());
         code = part.map(|it| name_of(it.error_code));
 

@@ -21,8 +21,8 @@ impl Member {
             ..Default::default()
         };
         let known = me.scene.group(&self.group).generation;
-        let Some(answer) = self.call(me, if self.is_old { 1 } else { 4 }, &request).await? else { return Ok(()) };
-        let response = answer.read();
+        let Some(reply) = self.call(me, if self.is_old { 1 } else { 4 }, &request).await? else { return Ok(()) };
+        let response = reply.read();
         if response.error_code == ErrorCode::MemberIdRequired.code() {
             self.id = response.member_id.to_string();
             return Ok(());
@@ -53,8 +53,8 @@ impl Member {
     ) -> Checked {
         let (group_id, member_id) = (self.group.clone().into(), self.id.clone().into());
         let request = SyncGroupRequest { group_id, generation_id, member_id, assignments, ..Default::default() };
-        let Some(answer) = self.call(me, 2, &request).await? else { return Ok(()) };
-        let response = answer.read();
+        let Some(reply) = self.call(me, 2, &request).await? else { return Ok(()) };
+        let response = reply.read();
         if !self.handle_code(me, response.error_code)? {
             return Ok(());
         }
@@ -78,8 +78,8 @@ impl Member {
 
         let (group_id, member_id) = (self.group.clone().into(), self.id.clone().into());
         let request = HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() };
-        let Some(answer) = self.call(me, 2, &request).await? else { return Ok(()) };
-        let code = answer.read().error_code;
+        let Some(reply) = self.call(me, 2, &request).await? else { return Ok(()) };
+        let code = reply.read().error_code;
         if self.handle_code(me, code)? && self.is_in_mixed_group { self.renew(me) } else { Ok(()) }
     }
 

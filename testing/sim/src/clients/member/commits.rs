@@ -19,8 +19,8 @@ impl Member {
         }]);
         let request = OffsetFetchRequest { group_id: self.group.clone().into(), topics, ..Default::default() };
         let known = me.scene.group(&self.group).acknowledged.clone();
-        let Some(answer) = self.call(me, 5, &request).await? else { return Ok(()) };
-        let response = answer.read();
+        let Some(reply) = self.call(me, 5, &request).await? else { return Ok(()) };
+        let response = reply.read();
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let code = results.clone().map(|it| it.error_code).find(|code| *code != 0).unwrap_or(response.error_code);
         if !self.handle_code(me, code)? || !me.scene.exists(self.key(0)) {
@@ -96,9 +96,9 @@ impl Member {
         } else {
             (if self.is_old { 1 } else { 7 }, ErrorCode::IllegalGeneration)
         };
-        let Some(answer) = self.call(me, version, &request).await? else { return Ok(()) };
+        let Some(reply) = self.call(me, version, &request).await? else { return Ok(()) };
 
-        for result in &answer.read().topics[0].partitions {
+        for result in &reply.read().topics[0].partitions {
             if (is_zombie && result.error_code == fenced.code()) || !self.handle_code(me, result.error_code)? {
                 break;
             }

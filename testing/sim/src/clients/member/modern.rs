@@ -27,8 +27,8 @@ impl Member {
             topic_partitions: Some(if self.positions.is_empty() { Vec::new() } else { vec![owned] }),
             ..Default::default()
         };
-        let Some(answer) = self.call(me, 1, &request).await? else { return Ok(()) };
-        let response = answer.read();
+        let Some(reply) = self.call(me, 1, &request).await? else { return Ok(()) };
+        let response = reply.read();
 
         let current = self.epoch.unwrap_or(0);
         let is_fenced = member_epoch != current && response.error_code == ErrorCode::FencedMemberEpoch.code();

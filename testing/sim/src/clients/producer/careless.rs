@@ -57,7 +57,7 @@ async fn send(me: &mut Actor, cursors: &mut [Cursor]) -> Checked {
         parts.push((cursor, batch, leader_epoch));
     }
 
-    let answer = {
+    let reply = {
         let entries = parts.iter().map(|(cursor, batch, _)| ("", cursor.session.key.index, &batch.bytes[..]));
         let mut request = ProduceRequest { timeout_ms: 5_000, ..requests::produce_many(entries) };
         request.topic_data[0].topic_id = parts[0].0.session.key.topic;
@@ -65,8 +65,8 @@ async fn send(me: &mut Actor, cursors: &mut [Cursor]) -> Checked {
     };
 
     let mut offsets = Vec::new();
-    if let Some(answer) = &answer {
-        let response = answer.read();
+    if let Some(reply) = &reply {
+        let response = reply.read();
         for (cursor, batch, leader_epoch) in &parts {
             let key = cursor.session.key;
             let mut results = response.responses.iter().flat_map(|topic| &topic.partition_responses);

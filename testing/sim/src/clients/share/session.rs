@@ -136,8 +136,8 @@ impl Session {
         keys.iter().for_each(|key| _ = self.held.entry(*key).or_default());
         self.held.keys().for_each(|key| me.scene.share(*key).fetch_sent(self.number));
 
-        let Some(answer) = self.call(me, &request).await? else { return Ok(()) };
-        let response = answer.read();
+        let Some(reply) = self.call(me, &request).await? else { return Ok(()) };
+        let response = reply.read();
         if !self.handle_code(me, response.error_code)? {
             return Ok(());
         }
@@ -187,8 +187,8 @@ impl Session {
             topics: Vec::from_iter(self.sent.keys()).chunk_by(|a, b| a.topic == b.topic).map(topic).collect(),
         };
 
-        let Some(answer) = self.call(me, &request).await? else { return Ok(()) };
-        let response = answer.read();
+        let Some(reply) = self.call(me, &request).await? else { return Ok(()) };
+        let response = reply.read();
         if !self.handle_code(me, response.error_code)? {
             return Ok(());
         }
@@ -237,14 +237,14 @@ impl Session {
         let before = Vec::from_iter(self.held.keys().map(|key| (*key, epoch_of(*key).unwrap_or(-1))));
         tracing::info!(self.epoch, "{}, session {session}: {:?} with {:?}", me.name, Q::KEY, self.sent.values());
 
-        let answer = me.call(self.node, self.version, request).await?;
+        let reply = me.call(self.node, self.version, request).await?;
         self.exchanges.clear();
         for (key, epoch_min) in before {
             let epoch_max = epoch_of(key).filter(|epoch| *epoch >= epoch_min.max(0)).unwrap_or(i32::MAX);
             self.exchanges.insert(key, Exchange { session, sent_at, received_at: me.now(), epoch_min, epoch_max });
         }
-        self.epoch = if answer.is_none() || self.epoch == FINAL_EPOCH { FINAL_EPOCH } else { self.epoch + 1 };
-        Ok(answer)
+        self.epoch = if reply.is_none() || self.epoch == FINAL_EPOCH { FINAL_EPOCH } else { self.epoch + 1 };
+        Ok(reply)
     }
 
     /// Whether the request as a whole has succeeded. The session ends otherwise.

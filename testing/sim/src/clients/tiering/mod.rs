@@ -110,10 +110,10 @@ async fn validate_position(me: &mut Actor, key: PartitionKey, from: i64) -> Chec
     };
     let partitions = vec![OffsetForLeaderPartition { partition: key.index, current_leader_epoch, leader_epoch }];
     let topics = vec![OffsetForLeaderTopic { topic: topic.into(), partitions }];
-    let Some(answer) = me.call(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
+    let Some(reply) = me.call(to, 4, &OffsetForLeaderEpochRequest { replica_id: -1, topics }).await? else {
         return Ok(());
     };
-    let result = &answer.read().topics[0].partitions[0];
+    let result = &reply.read().topics[0].partitions[0];
 
     me.scene.inspect(key)?;
     // The oracle does not follow the log start offsets of a new history, whose bucket may lack all tiered records.

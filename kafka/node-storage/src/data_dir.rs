@@ -396,15 +396,15 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_folder_is_made_and_locked() {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+    fn a_missing_directory_is_created_and_locked() {
+        let temp = tempfile::tempdir().expect("a temporary directory");
         let dir = DataDir::open(&temp.path().join("a/b")).expect("it can be made");
         assert!(dir.path.join(".lock").is_file() && dir.path.join(".ringlog").is_dir());
     }
 
     #[test]
-    fn a_folder_that_was_new_goes_unless_it_is_kept() {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+    fn a_new_directory_is_removed_unless_it_is_kept() {
+        let temp = tempfile::tempdir().expect("a temporary directory");
         let path = temp.path().join("a/b");
         let start = || DataDir::open(&path).expect("it can be made");
         drop(start());
@@ -437,8 +437,8 @@ mod tests {
     }
 
     #[test]
-    fn our_logs_without_our_folder_are_refused_unless_kafka_was_here_since() {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+    fn our_logs_without_the_private_directory_are_refused_unless_kafka_has_run_since() {
+        let temp = tempfile::tempdir().expect("a temporary directory");
         let log = temp.path().join("t-0");
         fs::create_dir(&log).expect("writable");
         fs::write(log.join(ORIGIN), "sealed").expect("writable");
@@ -458,7 +458,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_gets_its_reserve_back() {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+        let temp = tempfile::tempdir().expect("a temporary directory");
         let reserve = temp.path().join(RESERVE);
         settle_reserve(temp.path(), 1 << 30).expect("there is room");
         assert_eq!(fs::metadata(&reserve).expect("it is there").len(), RESERVE_BYTES as u64);
@@ -477,7 +477,7 @@ mod tests {
 
     #[test]
     fn a_link_to_a_disk_that_is_not_there_is_no_file_in_the_way() {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+        let temp = tempfile::tempdir().expect("a temporary directory");
         std::os::unix::fs::symlink(temp.path().join("disk"), temp.path().join("data")).expect("writable");
         let error = DataDir::open(&temp.path().join("data")).expect_err("it leads nowhere").to_string();
         assert!(error.contains("is the disk mounted?") && !error.contains("remove"), "{error}");
@@ -485,7 +485,7 @@ mod tests {
 
     #[test]
     fn a_file_in_the_way_is_named() {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+        let temp = tempfile::tempdir().expect("a temporary directory");
         let path = temp.path().join("file");
         fs::write(&path, "x").expect("writable");
         let error = DataDir::open(&path).expect_err("it is a file").to_string();

@@ -303,8 +303,8 @@ pub fn random_id() -> Result<String, IdentityError> {
 mod tests {
     use super::*;
 
-    fn folders<const N: usize>() -> (tempfile::TempDir, [PathBuf; N]) {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+    fn temp_dirs<const N: usize>() -> (tempfile::TempDir, [PathBuf; N]) {
+        let temp = tempfile::tempdir().expect("a temporary directory");
         let dirs = std::array::from_fn(|i| temp.path().join(i.to_string()));
         dirs.iter().for_each(|dir| fs::create_dir(dir).expect("it is new"));
         (temp, dirs)
@@ -312,8 +312,8 @@ mod tests {
 
     #[test]
     fn made_once_and_kept() {
-        let (_temp, dirs) = folders::<2>();
-        let first = establish(&dirs, None).expect("new folders");
+        let (_temp, dirs) = temp_dirs::<2>();
+        let first = establish(&dirs, None).expect("new directories");
         assert_eq!((first.node_id, first.cluster_id.len()), (1, 22));
         assert_eq!(establish(&dirs, None).expect("written before"), first);
         assert_eq!(establish(&dirs, Some(1)).expect("the same id"), first);
@@ -323,15 +323,15 @@ mod tests {
 
     #[test]
     fn a_cluster_is_named_once() {
-        let (_temp, dirs) = folders::<1>();
+        let (_temp, dirs) = temp_dirs::<1>();
         let name = |id| establish_as(&dirs, None, Some(id)).expect("writable").cluster_id;
         assert_eq!([name("4L6g3nShT-eMCtK--X86sw"), name("MkU3OEVBNTcwNTJENDM2Qg")], ["4L6g3nShT-eMCtK--X86sw"; 2]);
     }
 
     #[test]
     fn no_flipped_bit_makes_another_broker() {
-        let (_temp, dirs) = folders::<1>();
-        let first = establish(&dirs, None).expect("new folders");
+        let (_temp, dirs) = temp_dirs::<1>();
+        let first = establish(&dirs, None).expect("new directories");
         let (path, copy) = (dirs[0].join(FILE), copy_of(&dirs[0]));
         let (sound, kept) = (fs::read(&path).expect("written"), fs::read(&copy).expect("written"));
         for bit in 0..sound.len() * 8 {
@@ -352,7 +352,7 @@ mod tests {
 
     #[test]
     fn a_file_of_zookeepers_time_becomes_one_of_today() {
-        let (_temp, dirs) = folders::<1>();
+        let (_temp, dirs) = temp_dirs::<1>();
         fs::write(dirs[0].join(FILE), "version=0\nbroker.id=3\ncluster.id=old\n").expect("writable");
         let identity = establish(&dirs, None).expect("Kafka wrote it");
         let id = complete(&dirs[0], &identity).expect("writable");
@@ -367,7 +367,7 @@ mod tests {
             ("#\n#Sat Nov 21\nnode.id=7\ndirectory.id=abc\nversion=1\ncluster.id=c\n", "c", 7),
             ("version=0\nbroker.id=3\ncluster.id=old\n", "old", 3),
         ] {
-            let (_temp, dirs) = folders::<1>();
+            let (_temp, dirs) = temp_dirs::<1>();
             fs::write(dirs[0].join(FILE), text).expect("writable");
             let expect = Identity { cluster_id: cluster_id.into(), node_id };
             assert_eq!(establish(&dirs, None).expect("Kafka wrote it"), expect);
@@ -381,7 +381,7 @@ mod tests {
             ("cluster.id=c\n", "version=(missing) is not understood"),
             ("version=1\nnode.id=x\n", "node.id=x is not understood; expected a number from 0"),
         ] {
-            let (_temp, dirs) = folders::<1>();
+            let (_temp, dirs) = temp_dirs::<1>();
             fs::write(dirs[0].join(FILE), text).expect("writable");
             let error = establish(&dirs, None).expect_err(text).to_string();
             assert!(error.contains(said), "{error}");
@@ -389,8 +389,8 @@ mod tests {
     }
 
     #[test]
-    fn folders_of_two_brokers_are_refused() {
-        let (_temp, dirs) = folders::<2>();
+    fn directories_of_two_brokers_are_refused() {
+        let (_temp, dirs) = temp_dirs::<2>();
         for (dir, id) in dirs.iter().zip([1, 2]) {
             fs::write(dir.join(FILE), format!("version=1\nnode.id={id}\ncluster.id=c\n")).expect("writable");
         }

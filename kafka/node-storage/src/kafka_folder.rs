@@ -45,24 +45,24 @@ pub async fn look(
 ) -> Result<Kafka, RecoverError> {
     let in_dirs = dirs.iter().flat_map(|dir| &dir.logs).filter(|log| log.topic == TOPIC);
     let in_dirs = in_dirs.map(|log| log.name.dir.clone());
-    let folders = metadata_dir.map(|dir| dir.join(FOLDER)).into_iter().chain(in_dirs);
+    let candidates = metadata_dir.map(|dir| dir.join(FOLDER)).into_iter().chain(in_dirs);
     let mut kafka = Kafka::default();
     let mut found = None;
-    for folder in folders {
-        let files = metadata_files(io, &folder, ours).await;
+    for metadata_log_dir in candidates {
+        let files = metadata_files(io, &metadata_log_dir, ours).await;
         if !files.is_empty() {
             kafka.files = files.iter().map(|(name, (_, size))| format!("{name} {size}\n")).collect();
-            found = Some((folder, files));
+            found = Some((metadata_log_dir, files));
             break;
         }
     }
-    let told = log::read_whole(io, &dirs[0].path.join(REPORTED), FILE_BYTES_MAX).await.unwrap_or_default();
-    kafka.was_told = told == kafka.files.as_bytes();
+    let last_reported = log::read_whole(io, &dirs[0].path.join(REPORTED), FILE_BYTES_MAX).await.unwrap_or_default();
+    kafka.was_told = last_reported == kafka.files.as_bytes();
     let is_new = |log: &FoundLog| log.hints.recovery_point.is_none();
     let has_new = dirs.iter().flat_map(|dir| &dir.logs).any(|log| log.topic != TOPIC && is_new(log));
     // A topic that the image lacks counts as deleted only if the whole metadata log was replayed.
     let mut knows_all = false;
-    if let Some((folder, files)) = found.filter(|_| has_new || !kafka.was_told || ours.is_none()) {
+    if let Some((metadata_log_dir, files)) = found.filter(|_| has_new || !kafka.was_told || ours.is_none()) {
         match read(io, &files).await {
             Ok((image, is_whole)) => {
                 knows_all = is_whole;
@@ -70,7 +70,7 @@ pub async fn look(
             }
             Err(reason) => tracing::warn!(
                 "Kafka's metadata in {} cannot be read, so settings of topics are not taken over: {reason}",
-                folder.display()
+                metadata_log_dir.display()
             ),
         }
     }
@@ -122,12 +122,13 @@ pub async fn told(io: &Io, data_dir: &Path, kafka: &Kafka) {
 }
 
 /// Lists Kafka's segments and snapshots. Empty files are skipped, since our first segment may reuse such a name.
-async fn metadata_files(io: &Io, folder: &Path, ours: Option<&MetadataLog>) -> Files {
-    let moved = ours.filter(|ours| ours.from > 0 && ours.dir() == folder).map(|ours| ours.home.join(BEFORE_RINGLOG));
+async fn metadata_files(io: &Io, metadata_log_dir: &Path, ours: Option<&MetadataLog>) -> Files {
+    let moved =
+        ours.filter(|ours| ours.from > 0 && ours.dir() == metadata_log_dir).map(|ours| ours.home.join(BEFORE_RINGLOG));
     let mut files = Files::new();
-    for dir in moved.as_deref().into_iter().chain([folder]) {
+    for dir in moved.as_deref().into_iter().chain([metadata_log_dir]) {
         for file in list(io, dir).await.unwrap_or_default() {
-            if file.len > 0 && MetadataLog::is_kafkas(ours, folder, &file.name) {
+            if file.len > 0 && MetadataLog::is_kafkas(ours, metadata_log_dir, &file.name) {
                 files.insert(file.name.clone(), (dir.join(file.name), file.len));
             }
         }
@@ -135,9 +136,9 @@ async fn metadata_files(io: &Io, folder: &Path, ours: Option<&MetadataLog>) -> F
     files
 }
 
-/// Replays Kafka's metadata log in `folder`, up to our first offset. Returns `None` if there is no such log.
-pub async fn read_log(io: &Io, folder: &Path, ours: Option<&MetadataLog>) -> Result<Option<Replay>, String> {
-    let files = metadata_files(io, folder, ours).await;
+/// Replays Kafka's metadata log in `metadata_log_dir`, up to our first offset. Returns `None` if there is no such log.
+pub async fn read_log(io: &Io, metadata_log_dir: &Path, ours: Option<&MetadataLog>) -> Result<Option<Replay>, String> {
+    let files = metadata_files(io, metadata_log_dir, ours).await;
     if files.is_empty() { Ok(None) } else { replay(io, &files).await.map(|(kafka, _)| Some(kafka)) }
 }
 

@@ -369,7 +369,7 @@ mod tests {
 
     /// Paths in a temporary directory, which do not exist yet.
     fn paths<const N: usize>(names: [&str; N]) -> (tempfile::TempDir, [PathBuf; N]) {
-        let temp = tempfile::tempdir().expect("a temporary folder");
+        let temp = tempfile::tempdir().expect("a temporary directory");
         let root = fs::canonicalize(temp.path()).expect("it exists");
         (temp, names.map(|name| root.join(name)))
     }
@@ -406,7 +406,7 @@ mod tests {
     fn one_that_is_empty_all_of_a_sudden_is_not_served() {
         let (_temp, [a, b, elsewhere]) = started();
         fs::rename(&b, &elsewhere).expect("as unmounting does");
-        let error = start(&[&a, &b]).expect_err("b is another folder");
+        let error = start(&[&a, &b]).expect_err("b is another directory");
         assert!(error.contains("Is its disk mounted") && error.contains("has none"), "{error}");
         assert!(!b.join("meta.properties").exists(), "nothing was made of it");
         fs::remove_file(a.join(RECORD)).expect("what the error says");
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_and_strangers_are_told() {
+    fn copied_and_foreign_directories_are_refused() {
         let (_temp, [a, b, c]) = paths(["a", "b", "c"]);
         start(&[&a]).expect("one cluster");
         start(&[&b]).expect("another");

@@ -40,7 +40,7 @@ pub fn is_member(data: &Path) -> bool {
 
 /// Fails if `data` has lost both [`MEMBER`] and [`FENCE`]. Treating its log as private would fork the metadata.
 pub fn check_never_shared(data: &Path) -> Result<(), String> {
-    if Past::of_folder(data) != Past::Unused || !data.join(PRIVATE).join(INCARNATIONS).exists() {
+    if Past::of_log_dir(data) != Past::Unused || !data.join(PRIVATE).join(INCARNATIONS).exists() {
         return Ok(());
     }
     Err(format!(
@@ -67,10 +67,10 @@ pub enum Past {
 impl Past {
     /// Returns the state of the directory with the metadata log, at any position in `log.dirs`.
     pub fn of(dirs: &[PathBuf]) -> Past {
-        dirs.iter().map(|dir| Past::of_folder(dir)).find(|past| *past != Past::Unused).unwrap_or(Past::Unused)
+        dirs.iter().map(|dir| Past::of_log_dir(dir)).find(|past| *past != Past::Unused).unwrap_or(Past::Unused)
     }
 
-    fn of_folder(data: &Path) -> Past {
+    fn of_log_dir(data: &Path) -> Past {
         match fs::read(data.join(MEMBER)).or_else(|_| fs::read(data.join(FENCE))) {
             Ok(bytes) => Past::of_member_file(&bytes),
             _ if data.join(MEMBER).exists() => Past::Member,
@@ -101,7 +101,7 @@ impl Past {
     /// Marks the directory as a cluster node's, unless it already is. A corrupt file is rewritten.
     pub fn mark(self, data: &Path) -> io::Result<()> {
         self.write_member(data)?;
-        let (fence, text) = (data.join(FENCE), Past::of_folder(data).text().into_bytes());
+        let (fence, text) = (data.join(FENCE), Past::of_log_dir(data).text().into_bytes());
         if !fence.is_dir() && !fs::read(&fence).is_ok_and(|stored| stored == text) {
             // A full disk must not fail the start, and the next one tries again.
             let _ = identity::replace(&fence, &text);
@@ -121,7 +121,7 @@ impl Past {
             return identity::replace(&path, past.text().as_bytes());
         }
         if is_member(data) {
-            return identity::replace(&path, Past::of_folder(data).text().as_bytes());
+            return identity::replace(&path, Past::of_log_dir(data).text().as_bytes());
         }
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::File::create(data.join(NOT_BY_FIRST))?;
@@ -191,7 +191,7 @@ mod tests {
             fs::write(data.path().join(FENCE), "").unwrap();
             past.mark(data.path()).unwrap();
             fs::remove_file(data.path().join(MEMBER)).unwrap();
-            assert_eq!(Past::of_folder(data.path()), past);
+            assert_eq!(Past::of_log_dir(data.path()), past);
             Past::Member.mark(data.path()).unwrap();
             assert_eq!(fs::read_to_string(data.path().join(MEMBER)).unwrap(), past.text());
         }

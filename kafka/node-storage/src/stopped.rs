@@ -38,8 +38,9 @@ pub fn metadata_of_member(data: &Path) -> Option<MetadataImage> {
         return log.image(MetadataImage::default()).filter(|image| image.end_offset() > 0);
     }
 
-    let folder = data.join(metadata_log::FOLDER);
-    let replay = run(async move |io| crate::kafka_folder::read_log(io, &folder, None).await.map_err(io::Error::other));
+    let metadata_log_dir = data.join(metadata_log::FOLDER);
+    let replay =
+        run(async move |io| crate::kafka_folder::read_log(io, &metadata_log_dir, None).await.map_err(io::Error::other));
     Some(replay.ok()??.image().clone())
 }
 
@@ -111,10 +112,10 @@ pub fn missing_folders(data: &Path, unclaimed: &[CheckpointedLog]) -> Vec<Findin
     let finding = |lost: &CheckpointedLog| {
         let topic = image.topic_by_id(Uuid(lost.uid))?;
         topic.partition(lost.partition).filter(|partition| partition.replicas.contains(&node_id))?;
-        let folder = format!("{}-{}", topic.name, lost.partition);
-        let is_elsewhere = others.iter().any(|dir| dir.join(&folder).exists());
+        let partition_dir = format!("{}-{}", topic.name, lost.partition);
+        let is_elsewhere = others.iter().any(|dir| dir.join(&partition_dir).exists());
         (!is_elsewhere && !lost.offsets.is_empty()).then(|| Finding {
-            file: data.join(folder),
+            file: data.join(partition_dir),
             position: 0,
             offsets: Some(lost.offsets.clone()),
             what: format!("the partition's folder is missing (topic id {})", base64_url(&lost.uid)),

@@ -31,10 +31,11 @@ fn was_served(dir: &PathBuf) -> bool {
 }
 
 /// `None` if the metadata log is missing, empty or unreadable.
-fn by_metadata(folder: &Path) -> Option<Vec<String>> {
-    let folder = folder.is_dir().then(|| folder.to_owned())?;
-    let replay =
-        stopped::run(async move |io| kafka_folder::read_log(io, &folder, None).await.map_err(io::Error::other));
+fn by_metadata(metadata_log_dir: &Path) -> Option<Vec<String>> {
+    let metadata_log_dir = metadata_log_dir.is_dir().then(|| metadata_log_dir.to_owned())?;
+    let replay = stopped::run(async move |io| {
+        kafka_folder::read_log(io, &metadata_log_dir, None).await.map_err(io::Error::other)
+    });
     replay.ok()?.filter(|it| it.next_offset() > 0).map(|it| broker::internal::tiered_topics(it.image()))
 }
 

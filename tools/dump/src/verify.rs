@@ -91,13 +91,13 @@ fn verify_one(dir: &Path) -> Result<Outcome, String> {
 
 /// Accepts the loss of the missing records of these partition directories or lost journals, and prints the lost
 /// offsets. The outcome is sound only if the partitions work afterwards.
-pub fn accept_all(folders: &[PathBuf]) -> Outcome {
-    accept_each(folders, Mode::Apply)
+pub fn accept_all(partition_dirs: &[PathBuf]) -> Outcome {
+    accept_each(partition_dirs, Mode::Apply)
 }
 
 /// Prints the offsets whose loss [`accept_all`] would accept, and changes nothing.
-pub fn preview_all(folders: &[PathBuf]) -> Outcome {
-    accept_each(folders, Mode::DryRun)
+pub fn preview_all(partition_dirs: &[PathBuf]) -> Outcome {
+    accept_each(partition_dirs, Mode::DryRun)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -106,8 +106,8 @@ enum Mode {
     DryRun,
 }
 
-fn accept_each(folders: &[PathBuf], mode: Mode) -> Outcome {
-    worst_of(folders, |path| {
+fn accept_each(partition_dirs: &[PathBuf], mode: Mode) -> Outcome {
+    worst_of(partition_dirs, |path| {
         let is_journal = path.extension().is_some_and(|extension| extension == "rjnl");
         if is_journal { accept_journal(path, mode) } else { accept_one(path, mode) }
     })
@@ -149,8 +149,8 @@ fn accept_journal(journal: &Path, mode: Mode) -> Result<Outcome, String> {
         Mode::Apply => accept_journal_loss(io, &path, &task_logs).await,
         Mode::DryRun => preview_journal_loss(io, &path, &task_logs).await,
     });
-    for ((folder, _, _), offsets) in logs.iter().zip(given_up.map_err(|error| error.to_string())?) {
-        print_given_up(folder, offsets, mode);
+    for ((partition_dir, _, _), offsets) in logs.iter().zip(given_up.map_err(|error| error.to_string())?) {
+        print_given_up(partition_dir, offsets, mode);
     }
     let outcome = match mode {
         Mode::Apply => "the journal is given up, and the broker can start",
@@ -164,24 +164,25 @@ fn accept_journal(journal: &Path, mode: Mode) -> Result<Outcome, String> {
              server.properties --dry-run` says how far that reaches; it may have records of the lost journal"
         );
     }
-    check_result(data, logs.into_iter().map(|(folder, ..)| folder).collect(), mode)
+    check_result(data, logs.into_iter().map(|(partition_dir, ..)| partition_dir).collect(), mode)
 }
 
-fn accept_one(folder: &Path, mode: Mode) -> Result<Outcome, String> {
-    let folder = std::path::absolute(folder).map_err(|error| error.to_string())?;
-    let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
+fn accept_one(partition_dir: &Path, mode: Mode) -> Result<Outcome, String> {
+    let partition_dir = std::path::absolute(partition_dir).map_err(|error| error.to_string())?;
+    let name = partition_dir.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let Some((topic, partition)) = parse_partition_dir(&name) else {
         return Err("not the directory of a partition; expected LOG-DIR/TOPIC-PARTITION".to_owned());
     };
     if topic == metadata_log::TOPIC {
         return Err("the metadata log needs all of its records: restore its files".to_owned());
     }
-    let data = folder.parent().unwrap_or(Path::new("/"));
+    let data = partition_dir.parent().unwrap_or(Path::new("/"));
     let _held = hold(data)?.ok_or_else(|| format!("{} is not a log directory: it has no {LOCK}", data.display()))?;
-    let sealed = ["ringlog.origin", "ringlog.adopted"].iter().find_map(|name| std::fs::read(folder.join(name)).ok());
+    let sealed =
+        ["ringlog.origin", "ringlog.adopted"].iter().find_map(|name| std::fs::read(partition_dir.join(name)).ok());
     let sealed = sealed.and_then(|file| TopicSeal::from_file(&file).ok().flatten()).map(|seal| seal.topic_id());
     let uid = sealed.map_or_else(|| topic_id_of_only_replica(data, topic, partition), Ok)?;
-    let (path, is_only_replica) = (folder.clone(), topic_id_of_only_replica(data, topic, partition) == Ok(uid));
+    let (path, is_only_replica) = (partition_dir.clone(), topic_id_of_only_replica(data, topic, partition) == Ok(uid));
     let mut set_aside = Vec::new();
     if mode == Mode::Apply {
         let path = path.clone();
@@ -208,10 +209,10 @@ fn accept_one(folder: &Path, mode: Mode) -> Result<Outcome, String> {
     if given_up.is_empty() {
         // A closed pipe is not an error.
         let rest = if set_aside.is_empty() { "nothing was changed" } else { "nothing is given up" };
-        let _ = writeln!(io::stdout(), "{}: no segment is missing, {rest}", folder.display());
+        let _ = writeln!(io::stdout(), "{}: no segment is missing, {rest}", partition_dir.display());
     }
     let has_loss = !given_up.is_empty();
-    print_given_up(&folder, given_up, mode);
+    print_given_up(&partition_dir, given_up, mode);
     if has_loss && mode == Mode::Apply {
         eprintln!(
             "ringlog: the bucket was not checked. If the node has a backup, `ringlog restore --topic {topic} --as NAME --at TIME` \
@@ -225,18 +226,18 @@ fn accept_one(folder: &Path, mode: Mode) -> Result<Outcome, String> {
              `ringlog restore --topic {topic} --as NAME` first"
         );
     }
-    check_result(data, vec![folder.clone()], mode)
+    check_result(data, vec![partition_dir.clone()], mode)
 }
 
 /// Verifies these partition directories of `data` after a loss was accepted, and prints what a start would not fix.
-fn check_result(data: &Path, mut folders: Vec<PathBuf>, mode: Mode) -> Result<Outcome, String> {
+fn check_result(data: &Path, mut partition_dirs: Vec<PathBuf>, mode: Mode) -> Result<Outcome, String> {
     if mode == Mode::DryRun {
         return Ok(Outcome::Sound);
     }
     // A partition that never had a record has no directory.
-    folders.retain(|folder| folder.exists());
+    partition_dirs.retain(|partition_dir| partition_dir.exists());
     let path = data.to_owned();
-    let verified = stopped::run(async move |io| Box::pin(verify_logs(io, &path, &folders)).await);
+    let verified = stopped::run(async move |io| Box::pin(verify_logs(io, &path, &partition_dirs)).await);
     let mut verified = verified.map_err(|error| format!("the result cannot be verified: {error}"))?;
     verified.findings.retain(|finding| finding.advice != Advice::NextStart);
     if verified.findings.is_empty() {
@@ -248,14 +249,14 @@ fn check_result(data: &Path, mut folders: Vec<PathBuf>, mode: Mode) -> Result<Ou
     Ok(if verified.unreadable { Outcome::Unreadable } else { Outcome::Bad })
 }
 
-fn print_given_up(folder: &Path, given_up: Vec<Range<i64>>, mode: Mode) {
+fn print_given_up(partition_dir: &Path, given_up: Vec<Range<i64>>, mode: Mode) {
     let fate = match mode {
         Mode::Apply => "are given up; consumers pass over them",
         Mode::DryRun => "would be given up",
     };
     for offsets in given_up {
         let (first, last) = (offsets.start, offsets.end - 1);
-        let _ = writeln!(io::stdout(), "{}: the records from offset {first} to {last} {fate}", folder.display());
+        let _ = writeln!(io::stdout(), "{}: the records from offset {first} to {last} {fate}", partition_dir.display());
     }
 }
 

@@ -31,7 +31,7 @@ impl QuorumLog {
         QuorumLog::resume(io, inspected, None).await
     }
 
-    /// Opens the log of a node that starts. A damaged log is set aside, so the quorum must be told of [`QuorumLog::loss`].
+    /// Opens the log of a node that starts. A damaged log is set aside, so the quorum must learn of [`QuorumLog::loss`].
     pub async fn start(
         io: &Io,
         data: &Path,

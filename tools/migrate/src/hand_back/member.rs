@@ -38,7 +38,7 @@ pub(super) async fn hand_back(
     if !member::is_member(home) || *home != job.metadata.path {
         return Err(steps::misplaced_metadata(job));
     }
-    steps::check_folders(io, job).await?;
+    steps::check_log_dirs(io, job).await?;
     check_features(io, home).await?;
     if dry_run {
         print_line(&format!("{shown} would go back to Kafka, as node {} of its cluster.", job.settings.node_id));
@@ -73,10 +73,10 @@ pub(super) async fn hand_back(
         let offset = high_watermarks.get(&PartitionKey { topic: Uuid(log.found.uid?), index: log.found.partition });
         Some(offset.unwrap_or(0).min(log.end?).max(log.start))
     };
-    for folder in &job.folders {
-        steps::write_offsets(io, &folder.path, &logs, &committed).await.map_err(HandBackError::unusable)?;
+    for log_dir in &job.folders {
+        steps::write_offsets(io, &log_dir.path, &logs, &committed).await.map_err(HandBackError::unusable)?;
     }
-    let ids: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
+    let ids: Vec<Uuid> = job.folders.iter().map(|log_dir| log_dir.id).collect();
     let predecessors = member::predecessors(io, home).await.map_err(HandBackError::unusable)?;
     let epoch = image.and_then(|image| predecessors.last_epoch_if_no_data_lost(&image, &ids));
     steps::release_dirs(io, job, &partition_dirs, Some(epoch.filter(|_| has_file).unwrap_or(-1))).await?;

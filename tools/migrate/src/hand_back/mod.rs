@@ -217,7 +217,7 @@ fn check_owner(dir: &Path) -> Result<(), HandBackError> {
 /// Resolves the directory ids, Kafka's metadata log directory and the voters.
 fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, HandBackError> {
     let identity = identity::establish(dirs, target.node_id).map_err(HandBackError::unusable)?;
-    let folder = |path: &Path| -> Result<LogDir, HandBackError> {
+    let read_log_dir = |path: &Path| -> Result<LogDir, HandBackError> {
         let id = match identity::directory_id(path).map_err(HandBackError::unusable)? {
             None if !dry_run => identity::complete(path, &identity).map_err(HandBackError::unusable)?,
             id => id.unwrap_or_else(|| Uuid::default().to_string()),
@@ -226,10 +226,10 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, HandBack
             |_| HandBackError::InTheWay(format!("{}: directory.id={id} is not a valid Kafka UUID", path.display()));
         Ok(LogDir { path: path.to_owned(), id: id.parse().map_err(invalid_id)? })
     };
-    let folders = dirs.iter().map(|dir| folder(dir)).collect::<Result<Vec<_>, _>>()?;
+    let log_dirs = dirs.iter().map(|dir| read_log_dir(dir)).collect::<Result<Vec<_>, _>>()?;
     let metadata = match &target.metadata_dir {
-        Some(dir) => folder(&std::fs::canonicalize(dir).unwrap_or_else(|_| dir.clone()))?,
-        None => kafka_metadata_dir(target, &folders)?,
+        Some(dir) => read_log_dir(&std::fs::canonicalize(dir).unwrap_or_else(|_| dir.clone()))?,
+        None => kafka_metadata_dir(target, &log_dirs)?,
     };
     let voters = target.voters.as_ref().map(|voters| match voters {
         Voters::InFile | Voters::Others(_) => QuorumState::default(),
@@ -237,16 +237,16 @@ fn job(target: &Target, dirs: &[PathBuf], dry_run: bool) -> Result<Job, HandBack
     });
     let statics: Values = target.statics.clone().into_iter().collect_map();
     let settings = Arc::new(BrokerSettings::new(identity.node_id, Vec::new(), statics));
-    Ok(Job { folders, metadata, voters, settings })
+    Ok(Job { folders: log_dirs, metadata, voters, settings })
 }
 
 /// The directory in which Kafka looks for its metadata log: the first of `log.dirs`. Without a `server.properties`, it
 /// is the one that already has the log.
-fn kafka_metadata_dir(target: &Target, folders: &[LogDir]) -> Result<LogDir, HandBackError> {
-    let has_log = |folder: &&LogDir| has_kafkas(&folder.path);
-    let with_log = folders.iter().find(has_log);
+fn kafka_metadata_dir(target: &Target, log_dirs: &[LogDir]) -> Result<LogDir, HandBackError> {
+    let has_log = |log_dir: &&LogDir| has_kafkas(&log_dir.path);
+    let with_log = log_dirs.iter().find(has_log);
     let first = target.dirs.first().and_then(|dir| std::fs::canonicalize(dir).ok());
-    let first = folders.iter().find(|folder| Some(&folder.path) == first.as_ref());
+    let first = log_dirs.iter().find(|log_dir| Some(&log_dir.path) == first.as_ref());
     match (with_log, first) {
         (Some(with_log), Some(first)) if target.voters.is_some() && with_log != first => {
             Err(HandBackError::InTheWay(format!(
@@ -257,7 +257,7 @@ fn kafka_metadata_dir(target: &Target, folders: &[LogDir]) -> Result<LogDir, Han
                 with_log.path.display()
             )))
         }
-        (Some(folder), _) | (None, Some(folder)) => Ok(folder.clone()),
+        (Some(log_dir), _) | (None, Some(log_dir)) => Ok(log_dir.clone()),
         (None, None) => Err(HandBackError::Unusable("no directory was named".to_owned())),
     }
 }

@@ -126,8 +126,8 @@ pub async fn open(io: &Io, job: &Job) -> Result<Vec<DataDir>, HandBackError> {
 pub(super) async fn scan(io: &Io, job: &Job) -> Result<Vec<DataDir>, HandBackError> {
     let mut dirs = Vec::new();
     let owner = journal::Owner { home: &job.folders[0].path, node_id: None };
-    for folder in &job.folders {
-        dirs.push(journal::scan(io, &folder.path, owner, REPLAY_WINDOW_BYTES).await.map_err(HandBackError::unusable)?);
+    for log_dir in &job.folders {
+        dirs.push(journal::scan(io, &log_dir.path, owner, REPLAY_WINDOW_BYTES).await.map_err(HandBackError::unusable)?);
     }
     log::settle_moves(io, &mut dirs).await.map_err(HandBackError::unusable)?;
     Ok(dirs)
@@ -140,12 +140,12 @@ pub async fn read_metadata(io: &Io, job: &Job) -> Result<MetadataLogs, HandBackE
     let image = image.map_err(|error| HandBackError::InTheWay(error.to_string()))?;
     let mut in_place =
         MetadataLog::find(io, home).await.map_err(HandBackError::unusable)?.filter(|ours| ours.home == *home);
-    let folder = job.metadata.path.join(FOLDER);
-    let in_the_way = in_place.take_if(|ours| ours.dir() != folder);
+    let metadata_log_dir = job.metadata.path.join(FOLDER);
+    let in_the_way = in_place.take_if(|ours| ours.dir() != metadata_log_dir);
     if in_the_way.as_ref().is_some_and(|ours| ours.from > 0) {
         return Err(misplaced_metadata(job));
     }
-    let kafka = match kafka_folder::read_log(io, &folder, in_place.as_ref()).await {
+    let kafka = match kafka_folder::read_log(io, &metadata_log_dir, in_place.as_ref()).await {
         // Ringlog's log continues Kafka's, so it has everything except the settings that never applied here.
         Ok(None) | Err(_) if in_place.as_ref().is_some_and(|ours| ours.from > 0) => Some(Replay::new(image.clone())),
         Ok(kafka) => kafka,
@@ -153,7 +153,7 @@ pub async fn read_metadata(io: &Io, job: &Job) -> Result<MetadataLogs, HandBackE
             return Err(HandBackError::InTheWay(format!(
                 "{}: {error}. Kafka's own metadata cannot be read, and everything in it other than topics would be \
                  lost. Move the directory away to go back without it",
-                folder.display()
+                metadata_log_dir.display()
             )));
         }
     };
@@ -179,28 +179,28 @@ pub async fn check(io: &Io, job: &Job, known: &MetadataLogs) -> Result<(), HandB
             pending.display()
         )));
     }
-    check_folders(io, job).await?;
+    check_log_dirs(io, job).await?;
     check_metadata(job, known)
 }
 
 /// Refuses directories that Kafka does not accept beside partitions, and partitions whose oldest records it cannot
 /// read.
-pub(super) async fn check_folders(io: &Io, job: &Job) -> Result<(), HandBackError> {
-    for folder in &job.folders {
-        let done = io.call(Op::List { path: folder.path.clone(), entries: Vec::new() }).await;
+pub(super) async fn check_log_dirs(io: &Io, job: &Job) -> Result<(), HandBackError> {
+    for log_dir in &job.folders {
+        let done = io.call(Op::List { path: log_dir.path.clone(), entries: Vec::new() }).await;
         let Op::List { entries, .. } = done.op else { unreachable!("a completion returns its op") };
         for entry in entries.iter().filter(|entry| entry.is_dir && entry.name != ".ringlog") {
             if !log::is_partition_dir(&entry.name)
                 && !KAFKA_TOLERATED_SUFFIXES.iter().any(|end| entry.name.ends_with(end))
             {
-                let path = folder.path.join(&entry.name);
+                let path = log_dir.path.join(&entry.name);
                 return Err(HandBackError::InTheWay(format!(
                     "Kafka does not start while there is a directory in log.dirs that is not a partition. Move {} away, and hand back again",
                     path.display()
                 )));
             }
             if !KAFKA_TOLERATED_SUFFIXES.iter().any(|end| entry.name.ends_with(end)) {
-                super::tiered::check_files(io, &folder.path.join(&entry.name)).await?;
+                super::tiered::check_files(io, &log_dir.path.join(&entry.name)).await?;
             }
         }
     }
@@ -288,8 +288,8 @@ pub async fn convert(io: &Io, job: &Job, known: &MetadataLogs, dirs: Vec<DataDir
         let (served, strays): (Vec<_>, Vec<_>) = found.into_iter().partition(is_served);
         done.strays = strays.iter().map(|log| log.name.dir.display().to_string()).collect();
         let logs = prepare_all(io, job, served).await?;
-        for folder in &job.folders {
-            write_offsets(io, &folder.path, &logs, &|log| log.end).await.map_err(HandBackError::unusable)?;
+        for log_dir in &job.folders {
+            write_offsets(io, &log_dir.path, &logs, &|log| log.end).await.map_err(HandBackError::unusable)?;
         }
         let checkpoint = write_metadata(io, job, known, image, &logs).await.map_err(HandBackError::unusable)?;
         (done.left_out, broker_epoch) = checkpoint;
@@ -310,18 +310,17 @@ pub(super) async fn release_dirs(
     partition_dirs: &[PathBuf],
     broker_epoch: Option<i64>,
 ) -> Result<(), HandBackError> {
-    let removed =
-        join_bounded(CONCURRENCY, partition_dirs.iter().map(|folder| log::remove_our_files(io, folder))).await;
+    let removed = join_bounded(CONCURRENCY, partition_dirs.iter().map(|dir| log::remove_our_files(io, dir))).await;
     removed.into_iter().collect::<Result<Vec<_>, _>>().map_err(HandBackError::unusable)?;
     // The directory with the metadata log goes last, so that a retry after a crash still finds the others.
-    for folder in job.folders.iter().rev() {
+    for log_dir in job.folders.iter().rev() {
         if let Some(broker_epoch) = broker_epoch {
             let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
-            log::replace(io, &folder.path.join(KAFKA_WAS_HERE), text.into_bytes())
+            log::replace(io, &log_dir.path.join(KAFKA_WAS_HERE), text.into_bytes())
                 .await
                 .map_err(HandBackError::unusable)?;
         }
-        log::remove_private_dir(io, &folder.path).await.map_err(HandBackError::unusable)?;
+        log::remove_private_dir(io, &log_dir.path).await.map_err(HandBackError::unusable)?;
     }
     Ok(())
 }
@@ -358,8 +357,8 @@ pub(super) fn refuse_missing(
 pub(super) async fn prepare_all(io: &Io, job: &Job, found: Vec<FoundLog>) -> Result<Vec<PreparedLog>, HandBackError> {
     // Logs move between log directories, so a single unvalidated directory makes all logs suspect.
     let mut is_validated = true;
-    for folder in &job.folders {
-        is_validated &= has_only_validated_batches(io, &folder.path).await;
+    for log_dir in &job.folders {
+        is_validated &= has_only_validated_batches(io, &log_dir.path).await;
     }
     let prepared = join_bounded(CONCURRENCY, found.into_iter().map(|log| prepare(io, log, is_validated))).await;
     let mut logs = prepared.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -450,14 +449,14 @@ async fn write_metadata(
     image: &MetadataImage,
     logs: &[PreparedLog],
 ) -> std::io::Result<(BTreeSet<String>, i64)> {
-    let id_of = |dir: &Path| job.folders.iter().find(|folder| folder.path == dir).map(|folder| folder.id);
+    let id_of = |dir: &Path| job.folders.iter().find(|log_dir| log_dir.path == dir).map(|log_dir| log_dir.id);
     let placements = logs.iter().filter_map(|log| {
         let directory = id_of(log.found.name.data_dir())?;
         Some(((Uuid(log.found.uid?), log.found.partition), LogPlacement { directory, leader_epoch: log.leader_epoch }))
     });
     let placements: BTreeMap<(Uuid, i32), LogPlacement> = placements.collect_map();
     let kafka = known.kafka.clone().unwrap_or_default();
-    let directories: Vec<Uuid> = job.folders.iter().map(|folder| folder.id).collect();
+    let directories: Vec<Uuid> = job.folders.iter().map(|log_dir| log_dir.id).collect();
     let (mut quorum, mut end) = match &known.kafka {
         Some(kafka) => (kafka.image().quorum().clone(), kafka.next_offset()),
         None => (job.voters.clone().unwrap_or_default(), image.end_offset()),
@@ -485,15 +484,15 @@ async fn write_metadata(
         now_ms: io.wall().0,
     };
     let checkpoint = hand_back.checkpoint();
-    let folder = job.metadata.path.join(FOLDER);
-    io.call(Op::MakeDir { path: folder.clone() }).await.result?;
+    let metadata_log_dir = job.metadata.path.join(FOLDER);
+    io.call(Op::MakeDir { path: metadata_log_dir.clone() }).await.result?;
     io.call(Op::SyncDir { path: job.metadata.path.clone() }).await.result?;
-    let homes = job.folders.iter().chain([&job.metadata]).map(|folder| folder.path.join("bootstrap.checkpoint"));
+    let homes = job.folders.iter().chain([&job.metadata]).map(|log_dir| log_dir.path.join("bootstrap.checkpoint"));
     for path in homes.collect_set() {
         if log::read_whole(io, &path, u64::MAX).await.is_err() {
             log::replace(io, &path, bootstrap(io.wall().0)).await?;
         }
     }
-    log::replace(io, &folder.join(checkpoint.name), checkpoint.bytes).await?;
+    log::replace(io, &metadata_log_dir.join(checkpoint.name), checkpoint.bytes).await?;
     Ok((checkpoint.left_out, checkpoint.broker_epoch))
 }

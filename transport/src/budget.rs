@@ -207,7 +207,7 @@ mod tests {
         budget.account(0, 2 * HELD);
         assert!(!budget.may_receive(one, &Inbound::new(100)), "and now none may");
         budget.on_dispatched();
-        assert!(!budget.may_receive(one, &partials[0]) && !budget.can_resume(), "an answer will make room");
+        assert!(!budget.may_receive(one, &partials[0]) && !budget.can_resume(), "a response will make room");
         budget.on_completed(1);
         assert!(budget.can_resume());
         assert_eq!([budget.may_receive(one, &partials[0]), budget.may_receive(other, &partials[1])], [true, false]);

@@ -118,7 +118,7 @@ fn check_facts(truth: &BTreeMap<PathBuf, LogState>, got: &Observation, what: &st
 fn flip_everything(log_dir: &[File], end: End, seed: u64, one_in: usize) -> Tally {
     let truth = look(&world(log_dir), None);
     let before = verify(&world(log_dir));
-    assert_eq!(before.findings, [], "nobody has spoilt anything");
+    assert_eq!(before.findings, [], "nothing is corrupt yet");
     assert!(truth.refused.is_empty() && truth.scrubbed.is_empty());
     let asked: Option<u64> = std::env::var("RINGLOG_FLIPS").ok().and_then(|count| count.parse().ok());
     let mut rng = Rng::new(seed);

@@ -21,7 +21,7 @@ fn non_kafka_bytes_close_only_their_connection() {
         peer.stream.write_all(bytes).expect("it reads");
         if message.ends_with("TLS") {
             let mut alert = [0; 7];
-            std::io::Read::read_exact(&mut peer.stream, &mut alert).expect("it is told in its own protocol");
+            std::io::Read::read_exact(&mut peer.stream, &mut alert).expect("the alert is in the client's own protocol");
             assert_eq!(alert[0], 0x15);
         }
         assert!(peer.is_closed(), "{bytes:?} left the connection open");

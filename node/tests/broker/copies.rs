@@ -139,7 +139,7 @@ fn a_batch_for_another_shard_crosses_once_and_is_copied_once() {
             assert_eq!(
                 (front["cross_shard_messages"], owner["cross_shard_messages"]),
                 (20, 20),
-                "{len} bytes over {driver}: one ask, one answer"
+                "{len} bytes over {driver}: one request, one response"
             );
             // The head of a large frame is received separately, and then moved into the frame's buffer.
             let heads = if len < 32 * KIB { 0 } else { 20 * 512 };
@@ -160,13 +160,17 @@ fn a_hot_fetch_is_one_send_without_copies() {
         for (reader, shard) in [(&mut client, front), (&mut local_client, owner)] {
             let done = broker.counted(2, || (0..20).for_each(|at| assert_eq!(reader.fetch("t", 0, at % 5).0, 0)));
             assert!(done[shard]["fetched_bytes"] >= 20 * 5 * 200 * KIB as u64, "it was all there: {done:?}");
-            assert_eq!((done[shard]["responses"], done[shard]["sends"]), (20, 20), "one send an answer, over {driver}");
+            assert_eq!(
+                (done[shard]["responses"], done[shard]["sends"]),
+                (20, 20),
+                "one send per response, over {driver}"
+            );
             let copied: u64 = done.iter().map(|done| done["copied_fetched"] + done["copied_tail"]).sum();
             assert_eq!(copied, 0, "over {driver}: {done:?}");
             let crossed = if shard == owner { 0 } else { 20 };
             assert_eq!(
                 done[owner]["cross_shard_messages"], crossed,
-                "one answer crosses for each fetch, over {driver}"
+                "one response crosses for each fetch, over {driver}"
             );
         }
     });

@@ -52,7 +52,7 @@ fn a_client_that_follows_its_metadata_causes_no_cross_shard_messages() {
         }
         let done = broker.counted(2, || {
             for (partition, leader) in (0..).zip(&leaders) {
-                let client = clients.get_mut(leader).expect("it was told");
+                let client = clients.get_mut(leader).expect("the leader is in the metadata");
                 assert_eq!(client.produce("t", partition, &["near"]), (0, 0));
                 assert_eq!(client.fetch("t", partition, 0), (0, vec!["near".to_owned()]));
             }

@@ -162,10 +162,10 @@ fn the_power_may_fail_after_every_operation() {
 fn cut_power(stride: usize) {
     let (_temp, data, _) = served();
     let id = Uuid([5; 16]);
-    let folder = LogDir { path: DATA.into(), id };
+    let log_dir = LogDir { path: DATA.into(), id };
     let job = Job {
-        folders: vec![folder.clone()],
-        metadata: folder,
+        folders: vec![log_dir.clone()],
+        metadata: log_dir,
         voters: Some(QuorumState::default()),
         settings: Arc::new(BrokerSettings::new(1, Vec::new(), BTreeMap::new())),
     };

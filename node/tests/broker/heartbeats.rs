@@ -56,7 +56,7 @@ fn shutdown_releases_held_heartbeats() {
 
     broker.signal("TERM");
     for (client, ..) in &mut members {
-        assert_eq!(client.heartbeat_response(), 0, "answered, not cut off");
+        assert_eq!(client.heartbeat_response(), 0, "a response, not a disconnect");
     }
     assert!(broker.wait().success());
 }

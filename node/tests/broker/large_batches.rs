@@ -63,7 +63,7 @@ fn concurrent_producers_disconnects_and_corrupt_batches() {
         push(&mut slow, &late[..150_000]);
         let whole = frame(&mut fast, "q");
         push(&mut fast, &whole);
-        assert_eq!(fast.produced(VERSION), (0, 1), "nobody waits for the slow one");
+        assert_eq!(fast.produced(VERSION), (0, 1), "the fast producer does not wait for the slow one");
         push(&mut slow, &late[150_000..]);
         assert_eq!(slow.produced(VERSION), (0, 2));
 

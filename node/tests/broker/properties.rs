@@ -84,7 +84,7 @@ fn a_port_in_use_stops_a_first_start_before_anything_is_created() {
     let (file, data) = (parent.path().join("server.properties"), parent.path().join("data"));
     fs::write(&file, format!("log.dirs={}\nlisteners=PLAINTEXT://{address}\n", data.display())).expect("writable");
     assert_contains(&refused(with_file(&file, &[])), &[&address.to_string(), "Another process is using this port"]);
-    assert!(!data.exists(), "a folder was made for nothing");
+    assert!(!data.exists(), "a directory was created needlessly");
 }
 
 /// The file that comes with Kafka 4.3.1; the log directory and the address are the test's.

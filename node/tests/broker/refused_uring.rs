@@ -40,6 +40,6 @@ fn an_explicit_io_uring_driver_does_not_fall_back() {
         for message in ["io_uring is refused here", "not permitted", "seccomp profile", "--io posix"] {
             assert!(text.contains(message), "{driver}: {message:?} is not in {text}");
         }
-        assert!(!parent.path().join("new").exists(), "{driver}: a folder was made for nothing");
+        assert!(!parent.path().join("new").exists(), "{driver}: a directory was created needlessly");
     }
 }

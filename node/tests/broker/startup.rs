@@ -105,7 +105,7 @@ fn bad_arguments_are_refused_before_anything_is_touched() {
         let data = parent.path().join("data");
         let text = refused(ringlog(&data, args));
         assert!(text.contains(message), "{args:?}: {text}");
-        assert!(!data.exists(), "{args:?} made the folder");
+        assert!(!data.exists(), "{args:?} created the directory");
     }
 }
 

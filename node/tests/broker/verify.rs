@@ -150,7 +150,7 @@ fn corrupt_auxiliary_files_are_reported_and_repaired_or_refused() {
         broker.logged(&path.display().to_string());
         assert_eq!(broker.client().fetch_all("t", 0).len(), 5, "{name}");
         broker.stop();
-        assert_eq!(verify(data.path()).0, 0, "{name} is mended");
+        assert_eq!(verify(data.path()).0, 0, "{name} is repaired");
     }
     let path = find("meta.properties");
     let text = fs::read(&path).expect("it is there");

@@ -40,14 +40,14 @@ impl Client {
 
     /// Reads the next response frame, without its length prefix.
     pub fn receive(&mut self) -> Vec<u8> {
-        self.incoming.read(&mut self.stream).expect("an answer")
+        self.incoming.read(&mut self.stream).expect("a response")
     }
 
     /// Reads the next response, whatever its correlation id.
-    pub fn answer<Q: Api>(&mut self, version: i16) -> Answer<Q> {
+    pub fn read_response<Q: Api>(&mut self, version: i16) -> Answer<Q> {
         let frame = self.receive();
         let correlation_id = Reader::new(&frame).i32().expect("a header");
-        Answer::new(&InFlight { key: Q::KEY, version, correlation_id }, frame).expect("an answer")
+        Answer::new(&InFlight { key: Q::KEY, version, correlation_id }, frame).expect("a response")
     }
 
     /// True when the server has closed the connection.
@@ -63,7 +63,7 @@ impl Client {
     pub fn ask<Q: Api>(&mut self, version: i16, request: &Q) -> Answer<Q> {
         let in_flight = self.send(version, request);
         let frame = self.receive();
-        Answer::new(&in_flight, frame).expect("the answer")
+        Answer::new(&in_flight, frame).expect("the response")
     }
 
     /// Creates a topic. Returns the error code.
@@ -74,8 +74,8 @@ impl Client {
     /// Returns the topic's error code and partition indexes. The request may auto-create the topic.
     pub fn metadata(&mut self, topic: &str) -> (i16, Vec<i32>) {
         let version = 9;
-        let answer = self.ask(version, &requests::metadata(topic));
-        let response = answer.read();
+        let reply = self.ask(version, &requests::metadata(topic));
+        let response = reply.read();
         let topic = &response.topics[0];
         (topic.error_code, topic.partitions.iter().map(|partition| partition.partition_index).collect())
     }
@@ -117,7 +117,7 @@ impl Client {
 
     /// Reads the next Produce response. Returns its error code and base offset.
     pub fn produced(&mut self, version: i16) -> (i16, i64) {
-        first_partition(&self.answer(version))
+        first_partition(&self.read_response(version))
     }
 
     /// Sends a Fetch that waits up to `max_wait_ms` for records, and does not read its response.
@@ -130,8 +130,8 @@ impl Client {
     pub fn fetch(&mut self, topic: &str, partition: i32, offset: i64) -> (i16, Vec<String>) {
         let version = FETCH_VERSION;
         let request = fetch_request(topic, partition, offset, 100);
-        let answer = self.ask(version, &request);
-        let response = answer.read();
+        let reply = self.ask(version, &request);
+        let response = reply.read();
         let Some(topic) = response.responses.first() else { return (response.error_code, Vec::new()) };
         let partition = &topic.partitions[0];
         (partition.error_code, values(partition.records.bytes().unwrap_or_default(), offset))
@@ -153,8 +153,8 @@ impl Client {
     /// Error code and offset for a timestamp or one of Kafka's sentinels.
     pub fn list_offset(&mut self, topic: &str, partition: i32, timestamp: i64) -> (i16, i64) {
         let version = 5;
-        let answer = self.ask(version, &requests::list_offsets(topic, partition, timestamp));
-        let response = answer.read();
+        let reply = self.ask(version, &requests::list_offsets(topic, partition, timestamp));
+        let response = reply.read();
         let partition = &response.topics[0].partitions[0];
         (partition.error_code, partition.offset)
     }
@@ -167,8 +167,8 @@ pub fn batch_of(values: &[&str]) -> Vec<u8> {
     builder.build()
 }
 
-fn first_partition(answer: &Answer<produce::ProduceRequest<'_>>) -> (i16, i64) {
-    let partition = &answer.read().responses[0].partition_responses[0];
+fn first_partition(reply: &Answer<produce::ProduceRequest<'_>>) -> (i16, i64) {
+    let partition = &reply.read().responses[0].partition_responses[0];
     (partition.error_code, partition.base_offset)
 }
 

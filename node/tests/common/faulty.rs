@@ -46,7 +46,7 @@ impl FaultyDisk {
     /// Kills `broker`, loses what was not flushed, and starts another.
     pub fn restart_after_power_cut(&self, broker: Broker, driver: &str) -> Broker {
         broker.kill();
-        self.faults.cut_power().expect("the folder underneath works");
+        self.faults.cut_power().expect("the underlying directory works");
         self.start(driver)
     }
 

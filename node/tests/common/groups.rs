@@ -72,7 +72,7 @@ impl Client {
 
     /// Reads the next Heartbeat response. Returns its error code.
     pub fn heartbeat_response(&mut self) -> i16 {
-        self.answer::<heartbeat::HeartbeatRequest<'_>>(3).read().error_code
+        self.read_response::<heartbeat::HeartbeatRequest<'_>>(3).read().error_code
     }
 
     /// Sends a JoinGroup without waiting for its response, which may take a whole rebalance.
@@ -96,8 +96,8 @@ impl Client {
 
     /// Reads the next JoinGroup response.
     pub fn joined(&mut self) -> Joined {
-        let answer = self.answer::<join_group::JoinGroupRequest<'_>>(JOIN);
-        let response = answer.read();
+        let reply = self.read_response::<join_group::JoinGroupRequest<'_>>(JOIN);
+        let response = reply.read();
         Joined {
             error: response.error_code,
             generation: response.generation_id,
@@ -149,15 +149,15 @@ impl Client {
             assignments: assignments.collect(),
             ..Default::default()
         };
-        let answer = self.ask(version, &request);
-        let response = answer.read();
+        let reply = self.ask(version, &request);
+        let response = reply.read();
         (response.error_code, response.assignment.to_vec())
     }
 
     /// Sends a Heartbeat. Returns the error code.
     pub fn heartbeat(&mut self, group: &str, member: &str, instance: Option<&str>, generation: i32) -> i16 {
         let sent = self.send_heartbeat(group, member, instance, generation);
-        Answer::<heartbeat::HeartbeatRequest<'_>>::new(&sent, self.receive()).expect("the answer").read().error_code
+        Answer::<heartbeat::HeartbeatRequest<'_>>::new(&sent, self.receive()).expect("the response").read().error_code
     }
 
     /// Sends LeaveGroup for one member. Returns the error code.
@@ -165,8 +165,8 @@ impl Client {
         let version = 3;
         let members = vec![leave_group::MemberIdentity { member_id: member.into(), ..Default::default() }];
         let request = leave_group::LeaveGroupRequest { group_id: group.into(), members, ..Default::default() };
-        let answer = self.ask(version, &request);
-        let response = answer.read();
+        let reply = self.ask(version, &request);
+        let response = reply.read();
         let of_member = response.members.first().map_or(0, |member| member.error_code);
         if response.error_code == 0 { of_member } else { response.error_code }
     }
@@ -210,8 +210,8 @@ impl Client {
         });
         let request =
             offset_fetch::OffsetFetchRequest { groups: groups.collect(), require_stable, ..Default::default() };
-        let answer = self.ask(version, &request);
-        let response = answer.read();
+        let reply = self.ask(version, &request);
+        let response = reply.read();
         let offsets = |group: &offset_fetch::OffsetFetchResponseGroup<'_>| {
             let of_topic = |topic: &offset_fetch::OffsetFetchResponseTopics<'_>| {
                 (topic.name.to_string(), topic.partitions[0].committed_offset)
@@ -226,8 +226,8 @@ impl Client {
         let partitions = vec![offset_delete::OffsetDeleteRequestPartition { partition_index: 0 }];
         let topics = vec![offset_delete::OffsetDeleteRequestTopic { name: topic.into(), partitions }];
         let request = offset_delete::OffsetDeleteRequest { group_id: group.into(), topics };
-        let answer = self.ask(0, &request);
-        let response = answer.read();
+        let reply = self.ask(0, &request);
+        let response = reply.read();
         let of_partition = response.topics.first().map_or(0, |topic| topic.partitions[0].error_code);
         (response.error_code, of_partition)
     }
@@ -237,8 +237,8 @@ impl Client {
         let version = 2;
         let request =
             delete_groups::DeleteGroupsRequest { groups_names: groups.iter().map(|&group| group.into()).collect() };
-        let answer = self.ask(version, &request);
-        let response = answer.read();
+        let reply = self.ask(version, &request);
+        let response = reply.read();
         let mut outcomes = response.results.iter().map(|r| (r.group_id.to_string(), r.error_code)).collect::<Vec<_>>();
         outcomes.sort();
         outcomes

@@ -330,7 +330,7 @@ pub fn wait(process: &mut Process) -> ExitStatus {
 
 /// A temporary directory that is removed on drop.
 pub fn temp_dir() -> tempfile::TempDir {
-    tempfile::tempdir().expect("a temporary folder")
+    tempfile::tempdir().expect("a temporary directory")
 }
 
 /// A temporary directory on tmpfs, if the system has one. It keeps the disk out of latency measurements: on a shared

@@ -83,7 +83,7 @@ fn a_write_that_fails_half_way_fences_its_log() {
 fn a_short_write_is_finished() {
     let Some(disk) = FaultyDisk::mount() else { return };
     let broker = disk.start("auto");
-    assert!(broker.logged("user space").contains("WARN"), "the operator is told");
+    assert!(broker.logged("user space").contains("WARN"), "the operator is warned");
     let mut client = two_topics(&broker);
     let rule = disk.faults.inject(OpKind::Write, "data/hurt-0/*.log", Fault::Short(4096));
     let value = "x".repeat(100_000);

@@ -49,7 +49,7 @@ fn offsets_that_cannot_be_written_are_refused_and_the_last_ones_stay() {
         assert_eq!(client.commit("group", "t", 2), NOT_COORDINATOR, "{driver}");
         assert_eq!(disk.faults.struck(rule), 1, "{driver}");
         assert_eq!(client.commit("group", "t", 2), NOT_COORDINATOR, "{driver}: it is fenced");
-        assert_eq!(client.committed("group", "t"), (0, 1), "{driver}: what was acknowledged is answered");
+        assert_eq!(client.committed("group", "t"), (0, 1), "{driver}: the acknowledged offset is returned");
         client.commit_with_retries("another-group", "t", 2);
         assert_eq!(client.produce("t", 0, &["c"]), (0, 2), "{driver}");
         broker.kill();

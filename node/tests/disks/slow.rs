@@ -48,7 +48,7 @@ fn a_slow_disk_is_only_slow() {
         client.commit_with_retries("group", "well", 2);
         broker.kill();
         disk.faults.lift_all();
-        disk.faults.cut_power().expect("the folder underneath works");
+        disk.faults.cut_power().expect("the underlying directory works");
         let broker = disk.start(driver);
         assert_eq!(broker.client().fetch_all("hurt", 0), ["first", "slow", "slow", "slow", "slow", "slow"], "{driver}");
         assert_eq!(broker.client().committed_with_retries("group", "well"), 2, "{driver}");
@@ -73,7 +73,7 @@ fn a_stuck_flush_blocks_only_its_own_log() {
         }
         assert!(!waiting.is_finished(), "{driver}: it is not durable, so it is not acknowledged");
         disk.faults.lift(rule);
-        assert_eq!(waiting.join().expect("an answer"), (0, 1), "{driver}: once the disk is back");
+        assert_eq!(waiting.join().expect("a response"), (0, 1), "{driver}: once the disk is back");
         assert_eq!(client.fetch_all("hurt", 0), ["first", "stuck"], "{driver}");
         broker.stop();
     }

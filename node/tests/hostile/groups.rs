@@ -51,7 +51,7 @@ fn a_non_member_can_neither_commit_nor_disturb_the_group() {
     );
     assert_eq!(client.join_once(&Join { protocol_type: "", ..Join::of("h") }).error, INCONSISTENT_GROUP_PROTOCOL);
     assert_eq!(client.join_once(&Join::of("")).error, INVALID_GROUP_ID);
-    assert_eq!(client.committed("g", "t"), (0, 5), "nobody else's commit was taken");
+    assert_eq!(client.committed("g", "t"), (0, 5), "no other commit was accepted");
     assert_eq!(client.heartbeat("g", &member, None, generation), 0, "the generation stands");
 }
 
@@ -84,7 +84,7 @@ fn oversized_member_metadata_costs_bounded_memory() {
     let joined = client.join(&Join { metadata: &large, ..Join::of("g") });
     assert_eq!(joined.error, 0);
     let (error, assignment) = client.sync("g", &joined.member, joined.generation, &[(&joined.member, b"a")]);
-    assert_eq!((error, assignment.len()), (UNKNOWN_SERVER_ERROR, 0), "as Kafka 4.3.1 answers");
+    assert_eq!((error, assignment.len()), (UNKNOWN_SERVER_ERROR, 0), "as Kafka 4.3.1 responds");
     let more = vec![b'x'; 17 << 20];
     assert_eq!(client.join(&Join { metadata: &more, ..Join::of("more") }).error, INVALID_REQUEST);
     // An assignment too large for a record fails only its own group.
@@ -116,12 +116,12 @@ fn joins_by_the_ten_thousand_leave_members_alone() {
     let (inside, at) = client.join_as_only_member(&Join::of("flooded"));
     let mut witness = Witness::new(&broker, "w");
     (0..100).for_each(|_| witness.is_served());
-    let (before_kib, is_over, answered, full) =
+    let (before_kib, is_over, responses, full) =
         (broker.peak_kib(), AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
     let begin = Instant::now();
     std::thread::scope(|scope| {
         let flooders =
-            [broker.client(), broker.client()].map(|client| scope.spawn(|| flood(client, &is_over, &answered, &full)));
+            [broker.client(), broker.client()].map(|client| scope.spawn(|| flood(client, &is_over, &responses, &full)));
         let _ends = StopOnDrop(&is_over);
         while !flooders.iter().all(|flooder| flooder.is_finished()) {
             witness.is_served();
@@ -129,7 +129,7 @@ fn joins_by_the_ten_thousand_leave_members_alone() {
             assert_eq!(client.heartbeat("flooded", &inside, None, at), 0, "ids that are handed out disturb no member");
         }
     });
-    let (count, moved) = (answered.into_inner(), broker.peak_growth_kib(before_kib));
+    let (count, moved) = (responses.into_inner(), broker.peak_growth_kib(before_kib));
     let per_s = count as f64 / begin.elapsed().as_secs_f64();
     println!(
         "figure: {per_s:.0} joins a second, {} refused, moved the peak by {moved} KiB",
@@ -141,16 +141,16 @@ fn joins_by_the_ten_thousand_leave_members_alone() {
 }
 
 /// Repeatedly joins as a new member, and never rejoins with the assigned member id.
-fn flood(mut client: Client, is_over: &AtomicBool, answered: &AtomicU64, full: &AtomicU64) {
-    while !is_over.load(Ordering::Relaxed) && answered.load(Ordering::Relaxed) < JOINS {
+fn flood(mut client: Client, is_over: &AtomicBool, responses: &AtomicU64, full: &AtomicU64) {
+    while !is_over.load(Ordering::Relaxed) && responses.load(Ordering::Relaxed) < JOINS {
         (0..IN_FLIGHT).for_each(|_| client.send_join(&Join::of("flooded")));
         for _ in 0..IN_FLIGHT {
             match client.joined().error {
                 MEMBER_ID_REQUIRED => {}
                 GROUP_MAX_SIZE_REACHED => drop(full.fetch_add(1, Ordering::Relaxed)),
-                error => panic!("a join was answered with {error}"),
+                error => panic!("a join failed with {error}"),
             }
-            answered.fetch_add(1, Ordering::Relaxed);
+            responses.fetch_add(1, Ordering::Relaxed);
         }
     }
 }

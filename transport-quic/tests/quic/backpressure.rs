@@ -139,7 +139,7 @@ fn a_flood_of_initial_packets_does_not_block_other_clients() {
     }
     world.run_ms(100);
     let flood: Vec<(usize, usize)> = sent.borrow().values().copied().collect();
-    assert!(flood.iter().all(|(_, bytes)| *bytes <= 3 * 1200), "nobody is flooded through us");
+    assert!(flood.iter().all(|(_, bytes)| *bytes <= 3 * 1200), "the server amplifies no flood");
     assert!(flood.iter().filter(|(count, bytes)| *count == 1 && *bytes < 300).count() >= 300, "most get a Retry");
     let begin = world.now;
     let client = world.connect();

@@ -83,7 +83,7 @@ fn a_refused_request_closes_its_channel_after_earlier_responses() {
     world.run_until(|world| world.frames().len() == 3);
     let (conn, ..) = world.frames()[0];
     world.shards[0].transport.close(conn, 1, "it makes no sense".into());
-    assert!(!world.log().iter().any(|line| line.contains("no sense")), "the one before is not answered");
+    assert!(!world.log().iter().any(|line| line.contains("no sense")), "the one before has no response");
     world.reply(conn, 0, b"answer");
     world.run_ms(100);
     assert_eq!(last(&world), "closed 40000: it makes no sense");

@@ -23,7 +23,7 @@ fn a_client_may_migrate_in_the_middle_of_a_request() {
     world.reply(frames[0].0, 0, b"here you are");
     world.run_ms(1000);
     assert_eq!(world.clients[client].stream_state(channel).bytes, framed(b"here you are"));
-    assert_eq!(world.log(), ["opened 40000"], "and nobody noticed");
+    assert_eq!(world.log(), ["opened 40000"], "and the application saw no change");
 }
 
 #[test]

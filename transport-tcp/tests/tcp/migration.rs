@@ -69,13 +69,13 @@ fn migration_waits_for_pending_responses() {
     world.peer(a).is_stalled = true;
     world.reply(a, 0, b"a0");
     world.run();
-    assert!(world.transport.poll_migration().is_none(), "the answers are not taken yet");
+    assert!(world.transport.poll_migration().is_none(), "the responses are not taken yet");
     world.peer(a).is_stalled = false;
     world.run();
     finish_migration(&mut world, other, a);
     assert_eq!(world.peer(a).incoming, [framed(b"a0"), framed(b"a1")].concat());
     let (_, seq, frame) = world.frames.last().expect("it was waiting").clone();
-    assert_eq!((seq, &*frame), (0, &b"r2"[..]), "counted anew");
+    assert_eq!((seq, &*frame), (0, &b"r2"[..]), "the sequence restarts");
     world.reply(a, 0, b"a2");
     world.run();
     assert_eq!(world.peer(a).incoming, [framed(b"a0"), framed(b"a1"), framed(b"a2")].concat());

@@ -21,7 +21,7 @@ fn responses_are_sent_in_request_order() {
     world.reply(a, 0, b"a0");
     world.run();
     assert_eq!(world.peer(a).incoming, [framed(b"a0"), framed(b"a1"), framed(b"a2")].concat());
-    assert_eq!(world.peer(a).sends, 1, "answers of one turn share a send");
+    assert_eq!(world.peer(a).sends, 1, "responses of one turn share a send");
 }
 
 #[test]

@@ -186,9 +186,9 @@ fn cold_data_is_read_from_disk_and_read_errors_are_per_partition() {
             broker.store_mut().cool();
         }
         produce(&mut world, conn, &[("t", 0, &kilobyte())]);
-        for (partition, spoil) in [(1, Spoiled::Corrupt as fn(_) -> _), (2, Spoiled::Io as fn(_) -> _)] {
+        for (partition, fault) in [(1, Spoiled::Corrupt as fn(_) -> _), (2, Spoiled::Io as fn(_) -> _)] {
             let (shard, log) = world.log_of(id, partition);
-            world.brokers[shard].store_mut().spoiled.push(spoil(log));
+            world.brokers[shard].store_mut().spoiled.push(fault(log));
         }
         let call = FetchCall { max_wait_ms: 500, max_bytes: 3 << 20, ..FetchCall::default() };
         let parts = [("t", Uuid::ZERO, 0, 1), ("t", Uuid::ZERO, 1, 0), ("t", Uuid::ZERO, 2, 0)];

@@ -31,7 +31,11 @@ fn an_incremental_fetch_returns_only_changes() {
         produce(&mut world, producer, &[("t", 1, &records(NOW_MS, &["a"]))]);
         assert_eq!(session_fetch(&mut world, (id, 2), &[]), (ErrorCode::None, id, vec![(1, 1)]));
         assert_eq!(session_fetch(&mut world, (id, 3), &[("t", Uuid::ZERO, 1, 1)]), (ErrorCode::None, id, vec![]));
-        assert_eq!(session_fetch(&mut world, (id, 4), &[("t", Uuid::ZERO, 1, 5)]).2, [(1, 0)], "out of range is told");
+        assert_eq!(
+            session_fetch(&mut world, (id, 4), &[("t", Uuid::ZERO, 1, 5)]).2,
+            [(1, 0)],
+            "out of range is reported"
+        );
         assert_eq!(session_fetch(&mut world, (id, 5), &[("t", Uuid::ZERO, 1, 1)]).2, [(1, 0)], "and its end, too");
         assert_eq!(session_fetch(&mut world, (id, 6), &[]).2, []);
     }
@@ -83,7 +87,7 @@ fn a_topic_that_comes_later_is_found_by_the_session() {
     for mut world in worlds() {
         let (_, id, returned) = session_fetch(&mut world, (0, 0), &ALL[..1]);
         assert_eq!(returned, [(0, 0)]);
-        assert_eq!(session_fetch(&mut world, (id, 1), &[]).2, [(0, 0)], "an error is told again and again");
+        assert_eq!(session_fetch(&mut world, (id, 1), &[]).2, [(0, 0)], "an error is reported in every response");
         world.topic("t", 1, &[]);
         assert_eq!(session_fetch(&mut world, (id, 2), &[]).2, [(0, 0)]);
         assert_eq!(session_fetch(&mut world, (id, 3), &[]).2, []);

@@ -422,7 +422,7 @@ fn a_heartbeat_is_held_on_any_shard_until_a_request_or_a_rebalance() {
             let member = stable_member(&mut world, conn, &group);
             let beat = world.submit(conn, encoded(4, &heartbeat(&group, &member)));
             world.advance(3_000);
-            assert_eq!(world.outcome(conn, beat), None, "there is nothing to tell");
+            assert_eq!(world.outcome(conn, beat), None, "there is nothing to report");
             // A later request on the connection releases the heartbeat, because its response cannot overtake the
             // heartbeat's.
             let committed = world.call(conn, 8, &commit_request(&group, ("none", Uuid::ZERO), 0, 1));

@@ -345,7 +345,7 @@ fn a_request_with_too_many_items_ends_its_connection() {
 }
 
 #[test]
-fn a_repeated_name_is_answered_once() {
+fn a_repeated_name_has_one_result() {
     let mut node = Node::with(MemoryLimit::Responses);
     let twice = || vec!["g".into(), "g".into()];
     assert_eq!(node.call(5, &DescribeGroupsRequest { groups: twice(), ..Default::default() }).groups.len(), 1);

@@ -59,8 +59,8 @@ fn no_users_transactions_or_acls_exist() {
     };
     each_version(&users(&["a", "b", "a"]), |response, _| {
         let results: Vec<_> = response.results.iter().map(|result| (&*result.user, result.error_code)).collect();
-        let (twice, nobody) = (ErrorCode::DuplicateResource.code(), ErrorCode::ResourceNotFound.code());
-        assert_eq!((response.error_code, results), (0, vec![("a", twice), ("b", nobody)]));
+        let (duplicate, not_found) = (ErrorCode::DuplicateResource.code(), ErrorCode::ResourceNotFound.code());
+        assert_eq!((response.error_code, results), (0, vec![("a", duplicate), ("b", not_found)]));
     });
     let request = DescribeTransactionsRequest { transactional_ids: vec!["x".into()] };
     each_version(&request, |response, _| {

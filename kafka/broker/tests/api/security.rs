@@ -182,7 +182,7 @@ fn reauthentication_must_keep_the_principal() {
     world.advance(99);
     assert!(world.outcome(conn, seq).is_none());
     world.advance(1);
-    let Some(Outcome::Reply(reply)) = world.outcome(conn, seq) else { panic!("it is told") };
+    let Some(Outcome::Reply(reply)) = world.outcome(conn, seq) else { panic!("no response") };
     assert!(String::from_utf8_lossy(reply).contains("from User.alice: User.admin") && has_ended(&mut world, conn));
 }
 

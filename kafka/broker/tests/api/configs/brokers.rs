@@ -48,7 +48,7 @@ fn per_broker_configs_override_cluster_wide_defaults() {
         let topic = cluster.value(TOPIC, "t", "retention.ms");
         assert_eq!((topic.0.parse(), topic.1), (Ok(acts), expected.1));
     }
-    assert_eq!(cluster.world.reconfigured, 4, "those outside were told each time");
+    assert_eq!(cluster.world.reconfigured, 4, "the node was notified each time");
     let both = [(key, SET, Some("7")), ("max.connections", SET, Some("9"))];
     assert_eq!(cluster.alter(BROKER, "", &both), expect(OK));
     let set: Vec<String> = cluster.described(BROKER, "").iter().map(|config| config.name.to_string()).collect();

@@ -64,8 +64,8 @@ impl Cluster {
     fn alter_all(&mut self, resources: &[(i8, &str, &[Step<'_>])], validate_only: bool) -> Vec<(ErrorCode, String)> {
         let resources = resources.iter().map(|(kind, name, steps)| resource(*kind, name, steps)).collect();
         let request = IncrementalAlterConfigsRequest { resources, validate_only };
-        let answer = self.world.call(self.conn, 1, &request);
-        answer
+        let response = self.world.call(self.conn, 1, &request);
+        response
             .responses
             .iter()
             .map(|result| error_and_message(result.error_code, result.error_message.as_deref()))
@@ -77,8 +77,8 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn check(&mut self, kind: i8, name: &str, steps: &[Step<'_>], answer: (ErrorCode, &str)) {
-        assert_eq!(self.alter(kind, name, steps), expect(answer), "{name} {steps:?}");
+    fn check(&mut self, kind: i8, name: &str, steps: &[Step<'_>], expected: (ErrorCode, &str)) {
+        assert_eq!(self.alter(kind, name, steps), expect(expected), "{name} {steps:?}");
     }
 
     fn replace(&mut self, kind: i8, name: &str, values: &[(&str, Option<&str>)]) -> (ErrorCode, String) {
@@ -91,8 +91,8 @@ impl Cluster {
             configs: configs.collect(),
         };
         let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
-        let answer = self.world.call(self.conn, 2, &request);
-        error_and_message(answer.responses[0].error_code, answer.responses[0].error_message.as_deref())
+        let response = self.world.call(self.conn, 2, &request);
+        error_and_message(response.responses[0].error_code, response.responses[0].error_message.as_deref())
     }
 
     fn described(&mut self, kind: i8, name: &str) -> Vec<DescribeConfigsResourceResult<'static>> {
@@ -110,8 +110,8 @@ impl Cluster {
     /// Names and types of resources that have a configuration.
     fn listed(&mut self, version: i16, kinds: &[i8]) -> Vec<(String, i8)> {
         let request = ListConfigResourcesRequest { resource_types: kinds.to_vec() };
-        let answer = self.world.call(self.conn, version, &request);
-        let resources = answer.config_resources.iter();
+        let response = self.world.call(self.conn, version, &request);
+        let resources = response.config_resources.iter();
         resources.map(|resource| (resource.resource_name.to_string(), resource.resource_type)).collect()
     }
 
@@ -144,8 +144,8 @@ fn error_and_message(code: i16, message: Option<&str>) -> (ErrorCode, String) {
     (ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError), message.unwrap_or_default().to_owned())
 }
 
-fn expect(answer: (ErrorCode, &str)) -> (ErrorCode, String) {
-    (answer.0, answer.1.to_owned())
+fn expect(expected: (ErrorCode, &str)) -> (ErrorCode, String) {
+    (expected.0, expected.1.to_owned())
 }
 
 fn pairs<const N: usize>(pairs: [(&str, &str); N]) -> Vec<(String, String)> {

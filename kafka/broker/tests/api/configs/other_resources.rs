@@ -83,7 +83,7 @@ fn logger_levels_last_until_the_process_ends() {
     assert_eq!(cluster.alter_all(&[(LOGGER, "1", &steps)], true), [expect(OK)]);
     assert_eq!(cluster.value(LOGGER, "1", "root").0, "INFO", "validate_only changes nothing");
     assert_eq!(cluster.alter(LOGGER, "1", &steps), expect(OK));
-    assert_eq!(cluster.world.loggers.root().name(), "WARN", "those outside were told");
+    assert_eq!(cluster.world.loggers.root().name(), "WARN", "the node was notified");
     assert_eq!(cluster.value(LOGGER, "1", "engine::log").0, "DEBUG");
     assert_eq!(cluster.value(LOGGER, "1", "engine").0, "WARN");
     let request = |message| (ErrorCode::InvalidRequest, message);

@@ -45,13 +45,13 @@ fn an_acknowledged_change_applies_on_every_shard_and_survives_a_restart() {
 }
 
 #[test]
-fn a_change_is_answered_once_it_is_durable() {
+fn a_change_is_acknowledged_once_it_is_durable() {
     let mut cluster = Cluster::with_topic(2, &[]);
     cluster.world.flushes = false;
     let steps = [("retention.ms", SET, Some("1"))];
     let seq = cluster.world.submit(cluster.conn, alter_t(&steps));
     assert_eq!(cluster.world.outcome(cluster.conn, seq), None, "nothing is durable yet");
-    assert_eq!(cluster.overrides("t"), pairs([]), "and nobody acts on it");
+    assert_eq!(cluster.overrides("t"), pairs([]), "and it has no effect");
     cluster.world.flushes = true;
     cluster.world.run();
     assert!(cluster.world.outcome(cluster.conn, seq).is_some());
@@ -76,7 +76,7 @@ fn concurrent_alterations_both_apply() {
     }
     cluster.world.flushes = true;
     cluster.world.run();
-    assert!(sent.into_iter().all(|(conn, seq)| cluster.world.outcome(conn, seq).is_some()), "all are answered");
+    assert!(sent.into_iter().all(|(conn, seq)| cluster.world.outcome(conn, seq).is_some()), "all have a response");
     let expected = [("cleanup.policy", "delete,compact"), ("max.compaction.lag.ms", "10"), ("retention.ms", "7")];
     assert_eq!(cluster.overrides("t"), pairs(expected));
 }
@@ -168,8 +168,8 @@ fn resources_are_independent_and_must_be_unique() {
     cluster.topic("b", 1);
     let bad: Step<'_> = ("segment.bytes", SET, Some("1"));
     let good: Step<'_> = ("retention.ms", SET, Some("9"));
-    let answers = cluster.alter_all(&[(TOPIC, "a", &[good, bad]), (TOPIC, "b", &[good]), (TOPIC, "c", &[good])], false);
-    let codes: Vec<ErrorCode> = answers.iter().map(|(code, _)| *code).collect();
+    let results = cluster.alter_all(&[(TOPIC, "a", &[good, bad]), (TOPIC, "b", &[good]), (TOPIC, "c", &[good])], false);
+    let codes: Vec<ErrorCode> = results.iter().map(|(code, _)| *code).collect();
     assert_eq!(codes, [ErrorCode::InvalidConfig, ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
     assert_eq!(cluster.overrides("a"), pairs([]), "never half of it");
     assert_eq!(cluster.overrides("b"), pairs([("retention.ms", "9")]));

@@ -65,7 +65,7 @@ pub(super) fn alter_request(partition_index: i32, start_offset: i64) -> AlterSha
 }
 
 pub(super) fn altered(rig: &mut Rig, seq: u64) -> Option<ApiResult> {
-    let response = rig.answer::<AlterShareGroupOffsetsRequest>(0, seq)?;
+    let response = rig.poll_response::<AlterShareGroupOffsetsRequest>(0, seq)?;
     Some(result_of(response.error_code).and_then(|()| result_of(response.responses[0].partitions[0].error_code)))
 }
 
@@ -104,7 +104,7 @@ pub(super) fn send_write(
 }
 
 pub(super) fn written(rig: &mut Rig, seq: u64) -> Option<ApiResult> {
-    Some(result_of(rig.answer::<WriteShareGroupStateRequest>(1, seq)?.results[0].partitions[0].error_code))
+    Some(result_of(rig.poll_response::<WriteShareGroupStateRequest>(1, seq)?.results[0].partitions[0].error_code))
 }
 
 /// `epochs` are the state epoch and the leader epoch.

@@ -95,9 +95,9 @@ fn only_a_coordinator_that_can_commit_rejects_an_uninitialized_share_partition()
         rig.world.flushes = false;
         let request = read_request(rig, 0);
         let seq = rig.send(0, &request);
-        assert!(rig.answer::<ReadShareGroupStateRequest>(0, seq).is_none());
+        assert!(rig.poll_response::<ReadShareGroupStateRequest>(0, seq).is_none());
         rig.world.advance(100);
-        let response = rig.answer::<ReadShareGroupStateRequest>(0, seq).unwrap();
+        let response = rig.poll_response::<ReadShareGroupStateRequest>(0, seq).unwrap();
         assert_eq!(result_of(response.results[0].partitions[0].error_code), Err(ErrorCode::CoordinatorNotAvailable));
         rig.flush();
 

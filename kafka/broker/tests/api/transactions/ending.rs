@@ -94,16 +94,16 @@ fn the_next_transaction_waits_for_the_markers_instead_of_being_refused() {
         let producer = rig.begin("a");
         rig.world.flushes = false;
         let end = rig.send(5, &end_request(producer, true));
-        assert!(rig.answer::<EndTxnRequest<'_>>(5, end).is_none(), "the decision is not durable");
+        assert!(rig.poll_response::<EndTxnRequest<'_>>(5, end).is_none(), "the decision is not durable");
         rig.flush();
-        assert_eq!(rig.answer::<EndTxnRequest<'_>>(5, end).unwrap().error_code, 0);
+        assert_eq!(rig.poll_response::<EndTxnRequest<'_>>(5, end).unwrap().error_code, 0);
         assert_eq!(rig.read(0, 0, true).values, NOTHING, "the marker is not");
 
         let next = (producer.0, 1);
         let add = rig.send(3, &add_request(next, &[1]));
         rig.world.run();
         rig.world.advance(500);
-        let late = rig.answer::<AddPartitionsToTxnRequest<'_>>(3, add).unwrap();
+        let late = rig.poll_response::<AddPartitionsToTxnRequest<'_>>(3, add).unwrap();
         assert_eq!(
             result_of(late.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code),
             Err(ConcurrentTransactions)
@@ -220,8 +220,8 @@ fn many_ids_are_listed_by_state_producer_age_and_pattern() {
         rig.restart();
         rig.world.advance(5_000);
         let mut count = |request: ListTransactionsRequest<'_>| {
-            let answer = rig.ask(2, &request);
-            result_of(answer.error_code).map(|()| answer.transaction_states.len())
+            let response = rig.ask(2, &request);
+            result_of(response.error_code).map(|()| response.transaction_states.len())
         };
         let open = || ListTransactionsRequest { state_filters: vec!["Ongoing".into()], ..Default::default() };
         let named = |pattern: &'static str| ListTransactionsRequest {
@@ -247,10 +247,10 @@ fn a_slow_state_log_write_times_out() {
         let producer = rig.begin("a");
         rig.world.flushes = false;
         let seq = rig.send(5, &end_request(producer, true));
-        assert!(rig.answer::<EndTxnRequest<'_>>(5, seq).is_none());
+        assert!(rig.poll_response::<EndTxnRequest<'_>>(5, seq).is_none());
         rig.world.advance(2_501);
         assert_eq!(
-            result_of(rig.answer::<EndTxnRequest<'_>>(5, seq).unwrap().error_code),
+            result_of(rig.poll_response::<EndTxnRequest<'_>>(5, seq).unwrap().error_code),
             Err(CoordinatorNotAvailable)
         );
         assert_eq!(rig.end(5, producer, true), Err(CoordinatorNotAvailable));

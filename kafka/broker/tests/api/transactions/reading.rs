@@ -66,9 +66,9 @@ fn a_marker_completes_a_waiting_fetch() {
         let producer = rig.init();
         let fetch = rig.send(12, &FetchRequest { max_wait_ms: 60_000, min_bytes: 1, ..fetch_request(0, 0, true) });
         rig.write(12, producer, 0, 0, "a").unwrap();
-        assert!(rig.answer::<FetchRequest<'_>>(12, fetch).is_none());
+        assert!(rig.poll_response::<FetchRequest<'_>>(12, fetch).is_none());
         rig.end(5, producer, false).unwrap();
-        let read = read_of(&rig.answer::<FetchRequest<'_>>(12, fetch).unwrap());
+        let read = read_of(&rig.poll_response::<FetchRequest<'_>>(12, fetch).unwrap());
         assert_eq!(read, Read { values: vec![], last_stable_offset: 2, aborted: Some(vec![0]) });
     });
 }

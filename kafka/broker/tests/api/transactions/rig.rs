@@ -69,7 +69,7 @@ impl Rig {
     }
 
     /// `None` while the request waits.
-    pub(crate) fn answer<Q: Api>(&mut self, version: i16, seq: u64) -> Option<Q::Response<'static>> {
+    pub(crate) fn poll_response<Q: Api>(&mut self, version: i16, seq: u64) -> Option<Q::Response<'static>> {
         self.world.run();
         self.world.response::<Q>(self.conn, version, seq)
     }
@@ -113,8 +113,8 @@ impl Rig {
     }
 
     pub(crate) fn init_with(&mut self, version: i16, (producer_id, producer_epoch): Producer) -> ApiResult<Producer> {
-        let answer = self.ask(version, &InitProducerIdRequest { producer_id, producer_epoch, ..init_request(ID) });
-        result_of(answer.error_code).map(|()| (answer.producer_id, answer.producer_epoch))
+        let response = self.ask(version, &InitProducerIdRequest { producer_id, producer_epoch, ..init_request(ID) });
+        result_of(response.error_code).map(|()| (response.producer_id, response.producer_epoch))
     }
 
     pub(crate) fn init(&mut self) -> Producer {
@@ -129,8 +129,8 @@ impl Rig {
     }
 
     pub(crate) fn add(&mut self, version: i16, producer: Producer, partitions: &[i32]) -> Vec<ApiResult> {
-        let answer = self.ask(version, &add_request(producer, partitions));
-        answer.results_by_topic_v3_and_below[0]
+        let response = self.ask(version, &add_request(producer, partitions));
+        response.results_by_topic_v3_and_below[0]
             .results_by_partition
             .iter()
             .map(|it| result_of(it.partition_error_code))
@@ -144,8 +144,8 @@ impl Rig {
 
     /// The offset; `None` while the request waits.
     pub(crate) fn produced(&mut self, version: i16, seq: u64) -> Option<ApiResult<i64>> {
-        let answer = self.answer::<ProduceRequest<'_>>(version, seq)?;
-        let part = &answer.responses[0].partition_responses[0];
+        let response = self.poll_response::<ProduceRequest<'_>>(version, seq)?;
+        let part = &response.responses[0].partition_responses[0];
         Some(result_of(part.error_code).map(|()| part.base_offset))
     }
 
@@ -162,9 +162,9 @@ impl Rig {
     }
 
     pub(crate) fn end(&mut self, version: i16, producer: Producer, committed: bool) -> ApiResult<Producer> {
-        let answer = self.ask(version, &end_request(producer, committed));
-        result_of(answer.error_code)
-            .map(|()| if version >= 5 { (answer.producer_id, answer.producer_epoch) } else { producer })
+        let response = self.ask(version, &end_request(producer, committed));
+        result_of(response.error_code)
+            .map(|()| if version >= 5 { (response.producer_id, response.producer_epoch) } else { producer })
     }
 
     /// Runs one whole transaction on partition 0, with transaction version 2.
@@ -192,8 +192,8 @@ impl Rig {
 
     pub(crate) fn state(&mut self) -> ApiResult<(String, i16)> {
         self.world.advance(DEFER_MS);
-        let answer = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID.into()] });
-        let it = &answer.transaction_states[0];
+        let response = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID.into()] });
+        let it = &response.transaction_states[0];
         result_of(it.error_code).map(|()| (it.transaction_state.to_string(), it.producer_epoch))
     }
 
@@ -203,10 +203,10 @@ impl Rig {
 
     /// The committed values of a partition, which must have no open transaction.
     pub(crate) fn committed(&mut self, index: i32) -> Vec<String> {
-        let answer = self.ask(12, &fetch_request(index, 0, true));
-        let part = &answer.responses[0].partitions[0];
+        let response = self.ask(12, &fetch_request(index, 0, true));
+        let part = &response.responses[0].partitions[0];
         assert_eq!(part.last_stable_offset, part.high_watermark, "a transaction hangs");
-        read_of(&answer).values
+        read_of(&response).values
     }
 }
 
@@ -232,8 +232,8 @@ pub(crate) fn batch((id, epoch): Producer, sequence: i32, value: &str) -> Vec<u8
     builder.build()
 }
 
-pub(crate) fn read_of(answer: &FetchResponse<'_>) -> Read {
-    let part = &answer.responses[0].partitions[0];
+pub(crate) fn read_of(response: &FetchResponse<'_>) -> Read {
+    let part = &response.responses[0].partitions[0];
     assert_eq!(part.error_code, 0);
     let (mut listed, mut aborting, mut values) =
         (part.aborted_transactions.iter().flatten().peekable(), BTreeSet::new(), Vec::new());

@@ -276,7 +276,7 @@ mod tests {
         let goal = Goal { metric: MB_PER_S, bound: Bound::RatioMinOrDisk { ratio: 4.0, disk: 0.8 } };
         let measured = |of_disk| Measured { ours: None, ratio: Some(ratio), more: None, of_disk };
         assert_eq!(goal.judge(&measured(disk(0.85))), Verdict::Met);
-        assert_eq!(goal.judge(&measured(disk(0.2))), Verdict::Missed(0.25), "the nearer miss is told");
+        assert_eq!(goal.judge(&measured(disk(0.2))), Verdict::Missed(0.25), "the nearer miss is reported");
         assert_eq!(goal.judge(&measured(None)), Verdict::Missed(0.25), "without fio the ratio decides");
         assert_eq!(goal.judge(&Measured::default()), Verdict::NotMeasured);
     }

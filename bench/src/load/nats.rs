@@ -305,7 +305,7 @@ mod tests {
         let (op, len) = parse_op(b"MSG a.b 9 to.me 3\r\nxyz\r\nPING\r\n").unwrap();
         assert_eq!((op, len), (ServerOp::Message(b"a.b", b"xyz"), 24));
         let (op, _) = parse_op(b"MSG a.b 9 2\r\nxyz\r\n").unwrap();
-        assert_eq!(op, ServerOp::Error(b"MSG a.b 9 2"), "a length that is wrong is not believed");
+        assert_eq!(op, ServerOp::Error(b"MSG a.b 9 2"), "a wrong length is rejected");
     }
 
     #[test]

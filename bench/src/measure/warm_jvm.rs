@@ -1,7 +1,7 @@
 //! Keeps Kafka's process from one run to the next, because its JIT compiler needs over a minute on one core.
 //!
 //! Between runs it has no topics and is suspended, so it takes no CPU, disk or page cache from the other systems.
-//! Ringlog always starts anew.
+//! Ringlog always starts afresh.
 
 use super::{Job, MeasureError};
 use crate::frames;

@@ -113,7 +113,7 @@ impl Reader {
     }
 
     pub(super) fn new(partition: Partition, start: Start, end: End) -> Reader {
-        // The shard answers this before it sees any later append. If it is gone, the first `recv` finds out again.
+        // The shard handles this before it sees any later append. If it is gone, the first `recv` finds out again.
         let offsets_lookup = if start == Start::Latest { partition.request_offsets().ok() } else { None };
         let (fetch_offset, unresolved, seeking_ms) = match start {
             Start::Earliest => (0, None, Some(i64::MIN)),

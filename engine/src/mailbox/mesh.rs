@@ -331,7 +331,7 @@ mod tests {
         a.send(B, 3).expect("b lives");
         assert_eq!(flushed(&mut a), [B]);
         a.send(B, 4).expect("b lives");
-        assert_eq!(flushed(&mut a), [], "it was told already");
+        assert_eq!(flushed(&mut a), [], "it was notified already");
         drop(asleep);
     }
 
@@ -344,13 +344,13 @@ mod tests {
         let _asleep = a.park().expect("nothing for a");
         assert_eq!(b.recv(), Some((A, 1)));
         assert_eq!(flushed(&mut b), [A]);
-        assert_eq!(flushed(&mut b), [], "told once");
+        assert_eq!(flushed(&mut b), [], "notified once");
         flushed(&mut a);
         assert_eq!(b.recv(), Some((A, 2)));
     }
 
     #[test]
-    fn nobody_starves() {
+    fn no_sender_starves() {
         let mut ends = mesh_with_slots(3, 4).into_iter();
         let (mut a, mut b, mut c) = (ends.next().unwrap(), ends.next().unwrap(), ends.next().unwrap());
         for value in 0..3 {

@@ -66,7 +66,7 @@ impl Buf {
     /// The range `start..start + capacity` of a tail as a buffer.
     ///
     /// # Safety
-    /// The range lies inside the memory, nobody else reads or writes it until `end_lease`, and `lent.memory` is marked
+    /// The range lies inside the memory, nothing else reads or writes it until `end_lease`, and `lent.memory` is marked
     /// as leased.
     pub(super) unsafe fn lent(lent: LentRange, capacity: usize) -> Buf {
         // SAFETY: the caller promises that start is inside the memory.
@@ -112,7 +112,7 @@ impl Buf {
     pub fn extend_from_slice(&mut self, bytes: &[u8]) {
         assert!(bytes.len() <= self.spare_len(), "{} bytes do not fit {} spare ones", bytes.len(), self.spare_len());
         track::writing(self.spare_ptr(), bytes.len());
-        // SAFETY: the spare room is ours, and `bytes` cannot overlap it since nobody else may see it.
+        // SAFETY: the spare room is ours, and `bytes` cannot overlap it since no other reference to it exists.
         unsafe { std::ptr::copy_nonoverlapping(bytes.as_ptr(), self.spare_ptr(), bytes.len()) };
         self.len += bytes.len();
     }

@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_asked_for_and_what_rests_in_the_pool_is_forbidden() {
+    fn unrequested_and_pooled_bytes_are_poisoned() {
         let buf = Buf::with_capacity(5000);
         let start = buf.as_slice().as_ptr();
         let at = |byte| start.wrapping_add(byte);

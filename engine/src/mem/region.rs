@@ -118,7 +118,7 @@ fn allocate(size: usize) -> NonNull<u8> {
 /// Gives memory back to the system.
 ///
 /// # Safety
-/// `ptr` came from [`allocate`] with this `size` and nobody uses it any more.
+/// `ptr` came from [`allocate`] with this `size` and is no longer in use.
 pub(super) unsafe fn release(ptr: NonNull<u8>, size: usize) {
     track::released(ptr.as_ptr(), size);
     poison::allow(ptr.as_ptr(), size);
@@ -137,7 +137,7 @@ fn map_huge(size: usize, page_bytes: usize) -> NonNull<u8> {
     // munmap fails at an address inside a page, and a page may be larger than a block.
     let size = size.next_multiple_of(page_bytes);
     let span = size + HUGE_PAGE;
-    // SAFETY: an anonymous private mapping at an address of the kernel's choice touches nobody's memory.
+    // SAFETY: an anonymous private mapping at an address of the kernel's choice overlaps no existing memory.
     let base = unsafe {
         let (prot, flags) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
         libc::mmap(std::ptr::null_mut(), span, prot, flags, -1, 0)
@@ -157,7 +157,7 @@ fn map_huge(size: usize, page_bytes: usize) -> NonNull<u8> {
 
 fn unmap_part(at: *mut u8, len: usize) {
     if len > 0 {
-        // SAFETY: map_huge passes ends of its own fresh mapping that nobody has seen yet; both are whole pages.
+        // SAFETY: map_huge passes ends of its own fresh mapping that is not shared yet; both are whole pages.
         let rc = unsafe { libc::munmap(at.cast(), len) };
         assert!(rc == 0, "munmap of our own mapping failed");
     }

@@ -39,7 +39,7 @@ pub(super) struct TailMemory {
     leased: AtomicBool,
 }
 
-// SAFETY: nobody writes to the range of a slice while it exists (regions are frozen, vectors given away, tails write
+// SAFETY: nothing writes to the range of a slice while it exists (regions are frozen, vectors given away, tails write
 // behind what they published), so any thread may read it; the memory may be freed on any thread.
 unsafe impl Send for Slice {}
 // SAFETY: as above, a slice is read-only.
@@ -103,7 +103,7 @@ impl Slice {
     }
 
     /// # Safety
-    /// The range lies inside the memory, was written, and nobody writes it again while the memory lives.
+    /// The range lies inside the memory, was written, and is not written again while the memory lives.
     pub(super) unsafe fn of_tail(memory: &Arc<TailMemory>, range: Range<usize>) -> Slice {
         // SAFETY: the caller promises that the range lies inside the memory.
         let ptr = unsafe { memory.ptr().add(range.start) };
@@ -171,7 +171,7 @@ impl Deref for Slice {
 
     fn deref(&self) -> &[u8] {
         track::reading(self.ptr.as_ptr(), self.len);
-        // SAFETY: the constructors took `len` written bytes at `ptr` that nobody changes while `memory` is held.
+        // SAFETY: the constructors took `len` written bytes at `ptr` that do not change while `memory` is held.
         unsafe { std::slice::from_raw_parts(self.ptr.as_ptr(), self.len) }
     }
 }

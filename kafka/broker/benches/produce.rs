@@ -1,4 +1,4 @@
-//! A whole Produce request through the broker: decoded, checked, appended, made durable, answered. Storage is memory, so that what
+//! A whole Produce request through the broker: decoded, checked, appended, made durable, acknowledged. Storage is memory, so that what
 //! is measured is the broker.
 
 use broker::Chunk;

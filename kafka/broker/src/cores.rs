@@ -80,22 +80,22 @@ mod tests {
         BrokerSettings { core_ports, ..BrokerSettings::new(7, vec![listener], Values::new()) }
     }
 
-    fn told(settings: &BrokerSettings, port: u16) -> Vec<(i32, String, u16)> {
+    fn advertised_brokers(settings: &BrokerSettings, port: u16) -> Vec<(i32, String, u16)> {
         let endpoints = settings.core_endpoints(SocketAddr::from(([10, 0, 0, 1], port)));
         endpoints.into_iter().map(|at| (at.id, at.host, at.port)).collect()
     }
 
     #[test]
     fn one_broker_for_a_node_or_for_a_core() {
-        assert_eq!(told(&settings(Vec::new(), None), 9092), [(7, "10.0.0.1".to_owned(), 9092)]);
+        assert_eq!(advertised_brokers(&settings(Vec::new(), None), 9092), [(7, "10.0.0.1".to_owned(), 9092)]);
         let of_cores = settings(vec![vec![9092, 9093]], None);
         let both = [(7, "10.0.0.1".to_owned(), 9092), (1_000_007, "10.0.0.1".to_owned(), 9093)];
         for port in [9092, 9093] {
-            assert_eq!(told(&of_cores, port), both, "reached at {port}");
+            assert_eq!(advertised_brokers(&of_cores, port), both, "reached at {port}");
         }
         let behind = settings(vec![vec![9092, 9093]], Some(("kafka.example", 19092)));
-        let ports: Vec<u16> = told(&behind, 9093).into_iter().map(|(_, _, port)| port).collect();
-        assert_eq!((told(&behind, 9093)[1].1.as_str(), ports), ("kafka.example", vec![19092, 19093]));
+        let ports: Vec<u16> = advertised_brokers(&behind, 9093).into_iter().map(|(_, _, port)| port).collect();
+        assert_eq!((advertised_brokers(&behind, 9093)[1].1.as_str(), ports), ("kafka.example", vec![19092, 19093]));
     }
 
     #[test]

@@ -221,7 +221,7 @@ impl BrokerSettings {
         let (host, port) = listener.endpoint(local);
         match (ports.get(usize::from(core)), &listener.advertised) {
             (None, _) => (host, port),
-            (Some(_), Some((_, told))) if *told != 0 => (host, port.saturating_add(core)),
+            (Some(_), Some((_, advertised_port))) if *advertised_port != 0 => (host, port.saturating_add(core)),
             (Some(own), _) => (host, *own),
         }
     }
@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_told_the_listener_it_reached() {
+    fn a_client_gets_the_endpoint_of_the_listener_it_reached() {
         let listener = |bind: &str, advertised: Option<(&str, u16)>| ListenerSettings {
             name: "PLAINTEXT".to_owned(),
             bind: bind.parse().expect("address"),
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn two_listeners_answer_for_themselves() {
+    fn each_listener_advertises_its_own_address() {
         let of = |name: &str, port: u16, host: &str| ListenerSettings {
             name: name.to_owned(),
             bind: SocketAddr::from(([0, 0, 0, 0], port)),

@@ -3,7 +3,7 @@
 //! | Object | Check | If it is missing or corrupt |
 //! |---|---|---|
 //! | Extent | Its footer and one block, which is the next one each time | The leader uploads it again, if its local log still has the records |
-//! | Page, manifest | Whole | Only reported. A missing manifest of a topic that is only backed up begins anew |
+//! | Page, manifest | Whole | Only reported. A missing manifest of a topic that is only backed up starts over |
 //! | Journal objects of the current runs | Their footers, and one section of each | The records go into an extent at once |
 //!
 //! Findings are kept in memory, so after a restart they are unreported until the partition's next turn. Garbage,

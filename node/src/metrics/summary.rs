@@ -82,7 +82,7 @@ fn cluster_problems(readings: &Readings) -> Vec<Problem> {
 fn node_problems(
     readings: &Readings,
     running: &Running,
-    folders: &[LogDirSummary],
+    log_dirs: &[LogDirSummary],
     certificates: &[(String, i64)],
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -98,13 +98,13 @@ fn node_problems(
     problems.extend(super::latent_problems::problems(readings).into_iter().map(|text| ((false, text), Subject::Log)));
     problems.extend(super::remote_storage::problems(readings));
 
-    for folder in folders {
-        if !folder.is_online {
-            problems.push(((true, format!("log directory {} is offline; see Log", folder.path)), Subject::Log));
-        } else if is_low_on_space(folder.free_bytes, folder.total_bytes) {
+    for log_dir in log_dirs {
+        if !log_dir.is_online {
+            problems.push(((true, format!("log directory {} is offline; see Log", log_dir.path)), Subject::Log));
+        } else if is_low_on_space(log_dir.free_bytes, log_dir.total_bytes) {
             // Clients are affected only once producers are refused, which is one of the health causes above.
-            let mib = folder.free_bytes >> 20;
-            let text = format!("the disk of {} has {mib} MiB left: lower retention, or add space", folder.path);
+            let mib = log_dir.free_bytes >> 20;
+            let text = format!("the disk of {} has {mib} MiB left: lower retention, or add space", log_dir.path);
             problems.push(((false, text), Subject::Broker(readings.image().settings().node_id)));
         }
     }

@@ -50,10 +50,10 @@ pub(crate) enum State {
 pub(crate) enum Step {
     /// The client has to send or to read first.
     Waiting,
-    Answered,
+    Responded,
     /// The request got an error response, which is also reported to the operator.
     Refused(Reason),
-    /// A four-letter word, which the server answers.
+    /// A four-letter word, to which the server responds.
     Word([u8; 4]),
 }
 
@@ -111,7 +111,7 @@ impl Connection {
         self.frames_received += 1;
         let step = if let State::New { session } = self.state {
             self.greet(&Greeting::decode(r).map_err(|_| Reason::Stranger)?, session, tree);
-            Step::Answered
+            Step::Responded
         } else {
             self.serve(r.int()?, &Request::decode(r)?, tree)
         };
@@ -151,10 +151,10 @@ impl Connection {
 
     fn serve(&mut self, xid: i32, request: &Request<'_>, tree: &Tree) -> Step {
         let header = Writer::default().int(xid).long(tree.zxid());
-        let code = match self.answer(request, tree) {
+        let code = match self.build_response(request, tree) {
             Ok(body) => {
                 self.send(&header.int(0).raw(&body.0));
-                return Step::Answered;
+                return Step::Responded;
             }
             Err(code) => code,
         };
@@ -165,11 +165,11 @@ impl Connection {
             (Request::Write { verb, path }, _) => Step::Refused(write(verb, path)),
             (Request::Sasl, _) => Step::Refused(Reason::Sasl),
             (Request::Unknown(operation), _) => Step::Refused(Reason::Operation(*operation)),
-            _ => Step::Answered,
+            _ => Step::Responded,
         }
     }
 
-    fn answer(&mut self, request: &Request<'_>, tree: &Tree) -> Result<Writer, Code> {
+    fn build_response(&mut self, request: &Request<'_>, tree: &Tree) -> Result<Writer, Code> {
         let w = Writer::default();
         let find = |path| tree.znode(path).ok_or(Code::NoNode);
         match *request {

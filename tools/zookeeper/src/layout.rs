@@ -9,7 +9,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The empty znodes that a Kafka broker creates at startup.
-const FOLDERS: [&str; 14] = [
+const EMPTY_ZNODES: [&str; 14] = [
     "/admin/delete_topics",
     "/brokers/ids",
     "/brokers/seqid",
@@ -68,7 +68,7 @@ pub(crate) fn update(
     tree.begin(Stamp { zxid: new.version, unix_ms });
     if tree.count() <= 1 {
         OWN.iter().for_each(|path| tree.put(path, Some("")));
-        FOLDERS.iter().for_each(|path| tree.put(&format!("{root}{path}"), None));
+        EMPTY_ZNODES.iter().for_each(|path| tree.put(&format!("{root}{path}"), None));
         tree.put(&format!("{root}/feature"), Some(r#"{"features":{},"version":2,"status":1}"#));
     }
     if let Some(id) = &new.id {

@@ -104,7 +104,7 @@ impl Server {
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let of_address = self.connections.values().filter(|other| other.peer.ip() == peer.ip()).count();
         if self.connections.len() >= CONNECTIONS_MAX || of_address >= CONNECTIONS_PER_ADDRESS_MAX {
-            self.tell(peer, Reason::Connections);
+            self.queue_notice(peer, Reason::Connections);
             return None;
         }
         self.accepted += 1;
@@ -156,11 +156,11 @@ impl Server {
         while let Some(connection) = self.connections.get_mut(&id) {
             let peer = connection.peer;
             match connection.step(&self.tree, now_ms) {
-                Ok(Step::Answered) => {}
-                Ok(Step::Refused(reason)) => self.tell(peer, reason),
+                Ok(Step::Responded) => {}
+                Ok(Step::Refused(reason)) => self.queue_notice(peer, reason),
                 Ok(Step::Word(word)) => {
                     connection.end();
-                    let text = words::answer(self, &word, now_ms);
+                    let text = words::respond(self, &word, now_ms);
                     self.connections.entry(id).and_modify(|connection| connection.output.extend(text.as_bytes()));
                 }
                 Ok(Step::Waiting) if connection.state == State::Ending && connection.output.is_empty() => {
@@ -188,7 +188,7 @@ impl Server {
 
     fn disconnect(&mut self, id: ConnectionId, reason: Reason) {
         if let Some(connection) = self.remove(id) {
-            self.tell(connection.peer, reason);
+            self.queue_notice(connection.peer, reason);
         }
     }
 
@@ -199,7 +199,7 @@ impl Server {
         Some(connection)
     }
 
-    fn tell(&mut self, peer: SocketAddr, reason: Reason) {
+    fn queue_notice(&mut self, peer: SocketAddr, reason: Reason) {
         if self.notices.len() < NOTICES_MAX {
             self.notices.push_back(Notice { peer, reason });
         }

@@ -7,7 +7,7 @@ use crate::server::Server;
 use std::collections::BTreeSet;
 
 /// The response to a command, after which the connection is closed.
-pub(crate) fn answer(server: &Server, word: &[u8; 4], now_ms: u64) -> String {
+pub(crate) fn respond(server: &Server, word: &[u8; 4], now_ms: u64) -> String {
     let Server { cluster, tree, connections, .. } = server;
     let sum = |of: fn(&Connection) -> u64| connections.values().map(of).sum::<u64>();
     let received = server.past_frames_received + sum(|connection| connection.frames_received);

@@ -38,7 +38,7 @@ mod tests {
     use crate::testing::values;
 
     #[test]
-    fn what_somebody_set_counts_and_nothing_else() {
+    fn only_explicit_settings_apply() {
         let [broker, cluster, statics] = [
             values(&[("log.cleaner.backoff.ms", "7")]),
             values(&[("log.cleaner.backoff.ms", "8"), ("log.cleaner.io.max.bytes.per.second", "1.5E6f")]),

@@ -7,7 +7,7 @@ pub(crate) const MEMBER_PROTOCOLS_BYTES_MAX: usize = 16 << 20;
 /// The memory of a member besides its metadata, in bytes: its entries in tables, timers and records.
 pub(crate) const MEMBER_OVERHEAD_BYTES: usize = 1 << 10;
 
-/// The copies of a member id that count against the memory limit. Each heartbeat allocates the id anew, and the member
+/// The copies of a member id that count against the memory limit. Each heartbeat allocates the id again, and the member
 /// table, the index of partition owners and the timers may each keep another copy.
 pub(crate) const MEMBER_ID_COPIES: usize = 4;
 

@@ -25,7 +25,7 @@ pub(crate) fn recoveries_since(log_epoch: i32, leader_epoch: i32) -> i32 {
     (leader_epoch.max(0) - log_epoch.max(0) + LEADER_EPOCH_GAP / 2).max(0) / LEADER_EPOCH_GAP
 }
 
-/// Whether the metadata knew the end of `log_epoch` before a recovery. After a repeated one, that cannot be told any more.
+/// Whether the metadata knew the end of `log_epoch` before a recovery. After a repeated one, that is no longer known.
 pub(crate) fn is_superseded(log_epoch: i32, leader_epoch: i32) -> bool {
     recoveries_since(log_epoch, leader_epoch) == 1 && log_epoch < leader_epoch - LEADER_EPOCH_GAP
 }

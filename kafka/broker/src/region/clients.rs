@@ -109,7 +109,12 @@ impl Region {
         self.call_for(cx, Duty::Clients(version), &to, Channel::Region, Call::of(request));
     }
 
-    pub(super) fn clients_answered(&mut self, cx: &mut Context<'_>, version: i64, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn handle_clients_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        version: i64,
+        outcome: &Outcome<impl Chunk>,
+    ) {
         let sync = &mut self.duties.clients;
         sync.is_asking = false;
         let Ok(response) = outcome.read(DescribeConfigsResponse::decode) else { return };

@@ -72,7 +72,7 @@ impl Region {
         );
     }
 
-    pub(super) fn settings_answered(
+    pub(super) fn handle_settings_response(
         &mut self,
         cx: &mut Context<'_>,
         cluster_id: &str,
@@ -115,10 +115,10 @@ impl Region {
     fn heard_settings(
         &mut self,
         cx: &mut Context<'_>,
-        answer: &DescribeConfigsResponse<'_>,
+        response: &DescribeConfigsResponse<'_>,
         topics: &BTreeMap<String, Uuid>,
     ) {
-        let results = |kind: ResourceType| answer.results.iter().filter(move |it| it.resource_type == kind as i8);
+        let results = |kind: ResourceType| response.results.iter().filter(move |it| it.resource_type == kind as i8);
         let Some(own) = results(ResourceType::Broker).next() else { return };
         // Kafka rejects the whole request for its private resource.
         if own.error_code != 0 && own.error_code != ErrorCode::InvalidRequest.code() {
@@ -200,7 +200,7 @@ impl Region {
         self.call_for(cx, Duty::Depose, &to, Channel::RegionQuorum, call);
     }
 
-    pub(super) fn depose_answered(&mut self, cx: &mut Context<'_>, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn handle_depose_response(&mut self, cx: &mut Context<'_>, outcome: &Outcome<impl Chunk>) {
         let responses = outcome.read(IncrementalAlterConfigsResponse::decode).unwrap_or_default().responses;
         let is_final = |code| code != 0 && !ErrorCode::try_from(code).is_ok_and(ErrorCode::is_retriable);
         if let Some(refusal) = responses.iter().find(|it| is_final(it.error_code)) {

@@ -169,11 +169,11 @@ impl PeerTopic {
 }
 
 impl Peer {
-    fn of(answer: &MetadataResponse<'_>) -> Option<Peer> {
+    fn of(response: &MetadataResponse<'_>) -> Option<Peer> {
         let brokers =
-            answer.brokers.iter().map(|it| Some((it.node_id, Address::checked(&it.host, it.port.try_into().ok()?)?)));
+            response.brokers.iter().map(|it| Some((it.node_id, Address::checked(&it.host, it.port.try_into().ok()?)?)));
         let (mut topics, mut logs) = (BTreeMap::new(), BTreeMap::new());
-        for described in &answer.topics {
+        for described in &response.topics {
             let Some(topic) = PeerTopic::of(described) else { continue };
             if !INTERNAL_TOPICS.contains(&&*topic.name) {
                 topics.insert(described.topic_id, topic);
@@ -181,10 +181,10 @@ impl Peer {
                 logs.insert(described.topic_id, topic);
             }
         }
-        let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         Some(Peer {
             replicas: partitions.flat_map(|it| it.replica_nodes.iter().copied()).collect_set(),
-            cluster_id: answer.cluster_id.as_deref()?.to_owned(),
+            cluster_id: response.cluster_id.as_deref()?.to_owned(),
             brokers: brokers.flatten().collect_map(),
             topics,
             logs,
@@ -344,13 +344,15 @@ impl Region {
             RegionCall::Report => {}
             RegionCall::PeerMetadata(at) => self.handle_peer_metadata(cx, &at, outcome),
             RegionCall::Duty(run, _) if run != duties.run || duties.is_outdated => {}
-            RegionCall::Duty(_, Duty::Settings(id, topics)) => self.settings_answered(cx, &id, &topics, outcome),
-            RegionCall::Duty(_, Duty::Clients(version)) => self.clients_answered(cx, version, outcome),
-            RegionCall::Duty(_, Duty::Promotion) => self.peer_quorum_answered(cx, outcome),
-            RegionCall::Duty(_, Duty::Depose) => self.depose_answered(cx, outcome),
-            RegionCall::Duty(_, Duty::Sample(call_kind)) => self.sample_answered(cx, call_kind, outcome),
-            RegionCall::Duty(_, Duty::Offsets(call_kind)) => self.offsets_answered(cx, call_kind, outcome),
-            RegionCall::Duty(_, Duty::Cut(broker, call_kind)) => self.cut_answered(cx, broker, call_kind, outcome),
+            RegionCall::Duty(_, Duty::Settings(id, topics)) => self.handle_settings_response(cx, &id, &topics, outcome),
+            RegionCall::Duty(_, Duty::Clients(version)) => self.handle_clients_response(cx, version, outcome),
+            RegionCall::Duty(_, Duty::Promotion) => self.handle_peer_quorum_response(cx, outcome),
+            RegionCall::Duty(_, Duty::Depose) => self.handle_depose_response(cx, outcome),
+            RegionCall::Duty(_, Duty::Sample(call_kind)) => self.handle_sample_response(cx, call_kind, outcome),
+            RegionCall::Duty(_, Duty::Offsets(call_kind)) => self.handle_offsets_response(cx, call_kind, outcome),
+            RegionCall::Duty(_, Duty::Cut(broker, call_kind)) => {
+                self.handle_cut_response(cx, broker, call_kind, outcome)
+            }
         }
     }
 

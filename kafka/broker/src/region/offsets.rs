@@ -279,7 +279,7 @@ impl Region {
         }
     }
 
-    pub(super) fn offsets_answered(
+    pub(super) fn handle_offsets_response(
         &mut self,
         cx: &mut Context<'_>,
         call_kind: CallKind,

@@ -65,7 +65,7 @@ impl Region {
         }
     }
 
-    pub(super) fn peer_quorum_answered(&mut self, cx: &mut Context<'_>, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn handle_peer_quorum_response(&mut self, cx: &mut Context<'_>, outcome: &Outcome<impl Chunk>) {
         let response = outcome.read(DescribeQuorumResponse::decode).unwrap_or_default();
         let mut states = response.topics.iter().flat_map(|topic| &topic.partitions);
         let denied = ErrorCode::ClusterAuthorizationFailed.code();

@@ -141,7 +141,12 @@ impl Region {
         self.call_for(cx, Duty::Sample(call_kind), to, Channel::RegionOffsets, call);
     }
 
-    pub(super) fn sample_answered(&mut self, cx: &mut Context<'_>, call_kind: CallKind, outcome: &Outcome<impl Chunk>) {
+    pub(super) fn handle_sample_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        call_kind: CallKind,
+        outcome: &Outcome<impl Chunk>,
+    ) {
         let Sampler { waiting, checkpoint, responsive, primary, .. } = &mut self.duties.sampler;
         *waiting -= 1;
         match call_kind {

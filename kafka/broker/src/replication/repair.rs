@@ -87,7 +87,7 @@ impl Repair {
         self.due_ms
     }
 
-    /// Whether the next pass searches the bucket anew. A search is expensive, so the number of passes that share one doubles,
+    /// Whether the next pass searches the bucket again. A search is expensive, so the number of passes that share one doubles,
     /// until [`Repair::retry_now`].
     pub(crate) fn is_search_due(&self) -> bool {
         self.failed_passes <= PASSES_MIN || self.failed_passes.is_power_of_two()

@@ -65,15 +65,15 @@ impl Endpoint {
     }
 }
 
-fn body(answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<Vec<u8>, String> {
-    let answer = answer.map_err(|error| match error {
+fn body(reply: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> Result<Vec<u8>, String> {
+    let reply = reply.map_err(|error| match error {
         ureq::Error::Timeout(_) => format!("it did not respond within {} s", TIMEOUT.as_secs()),
         error => error.to_string(),
     })?;
-    if !answer.status().is_success() {
-        return Err(format!("it responds with {}", answer.status()));
+    if !reply.status().is_success() {
+        return Err(format!("it responds with {}", reply.status()));
     }
-    bounded(answer.into_body().into_reader()).map_err(|error| error.to_string())
+    bounded(reply.into_body().into_reader()).map_err(|error| error.to_string())
 }
 
 fn read_text(path: &str) -> std::io::Result<Vec<u8>> {
@@ -98,7 +98,7 @@ mod tests {
     use std::net::TcpListener;
     use std::sync::Arc;
 
-    /// The URL of a server that answers one request with `head`, and has a certificate with only the common name `name`.
+    /// The URL of a server that responds to one request with `head`, and has a certificate with only the common name `name`.
     fn serve(ca: &Authority, name: &str, head: &str) -> String {
         serve_to(Arc::new(NoClientAuth), ca, name, head)
     }

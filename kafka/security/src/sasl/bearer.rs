@@ -81,8 +81,11 @@ impl TokenSource {
             .into_iter()
             .chain(self.scope.as_deref().map(|it| ("scope", it)))
             .collect();
-        let answer: Value =
+        let response: Value =
             serde_json::from_slice(&self.endpoint.post(&self.authorization.0, &form)?).unwrap_or_default();
-        answer["access_token"].as_str().map(str::to_owned).ok_or_else(|| "its response has no access_token".to_owned())
+        response["access_token"]
+            .as_str()
+            .map(str::to_owned)
+            .ok_or_else(|| "its response has no access_token".to_owned())
     }
 }

@@ -167,13 +167,17 @@ impl Login {
     }
 
     /// Handles a response frame without its length prefix. The error is a message for the operator.
-    pub fn answered(&mut self, answer: &[u8]) -> Result<Progress, String> {
+    pub fn answered(&mut self, response: &[u8]) -> Result<Progress, String> {
         let (awaits, message) = match (&self.awaits, &self.credentials.0) {
             (Awaits::Handshake, proof) => {
-                let (answer, name) = (read::<SaslHandshakeRequest<'_>>(answer)?, self.credentials.mechanism().name());
-                if answer.error_code == ErrorCode::UnsupportedSaslMechanism.code() {
-                    return Err(format!("it does not offer {name}, but {}", printable(&answer.mechanisms.join(", "))));
-                } else if answer.error_code != 0 {
+                let (response, name) =
+                    (read::<SaslHandshakeRequest<'_>>(response)?, self.credentials.mechanism().name());
+                if response.error_code == ErrorCode::UnsupportedSaslMechanism.code() {
+                    return Err(format!(
+                        "it does not offer {name}, but {}",
+                        printable(&response.mechanisms.join(", "))
+                    ));
+                } else if response.error_code != 0 {
                     return Err("the listener does not use SASL; check security.protocol".to_owned());
                 }
                 match proof {
@@ -193,7 +197,7 @@ impl Login {
                 }
             }
             (Awaits::Challenge(first), Proof::Scram { hash, password, salted, .. }) => {
-                let (text, _) = message(answer)?;
+                let (text, _) = message(response)?;
                 let challenge = Challenge::parse(&text)
                     .filter(|it| it.nonce.starts_with(&first.nonce) && ITERATIONS.contains(&it.iterations));
                 let challenge = challenge.ok_or("its challenge is not valid SCRAM with 4096 to 16384 iterations")?;
@@ -204,7 +208,7 @@ impl Login {
                 (Awaits::End(Secret(signature)), last)
             }
             (Awaits::End(expected), proof) => {
-                let (text, lifetime_ms) = message(answer)?;
+                let (text, lifetime_ms) = message(response)?;
                 if is_same(text.as_bytes(), expected.0.as_bytes()) {
                     let renew_after_ms = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0).map(|ms| ms - ms / 5);
                     return Ok(Progress::Done { renew_after_ms });
@@ -239,9 +243,9 @@ fn read<Q: Api>(frame: &[u8]) -> Result<Q::Response<'_>, &'static str> {
 
 /// The server's message, and the session's lifetime.
 fn message(frame: &[u8]) -> Result<(String, i64), String> {
-    let answer = read::<SaslAuthenticateRequest<'_>>(frame)?;
-    if answer.error_code != 0 {
-        return Err(printable(answer.error_message.as_deref().unwrap_or("SASL authentication failed")));
+    let response = read::<SaslAuthenticateRequest<'_>>(frame)?;
+    if response.error_code != 0 {
+        return Err(printable(response.error_message.as_deref().unwrap_or("SASL authentication failed")));
     }
-    Ok((String::from_utf8_lossy(&answer.auth_bytes).into_owned(), answer.session_lifetime_ms))
+    Ok((String::from_utf8_lossy(&response.auth_bytes).into_owned(), response.session_lifetime_ms))
 }

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_has_its_place_and_tells_no_secret() {
+    fn an_error_has_its_position_and_reveals_no_secret() {
         for (text, said) in [
             ("A required password=\"secret\"", "line 1, column 29: expected KEY=\"VALUE\", or the `;`"),
             ("A password=\"secret\";", "column 3: expected `required`"),

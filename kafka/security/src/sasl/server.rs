@@ -270,9 +270,9 @@ mod tests {
     }
 
     /// Has no user, and says whether that is final.
-    struct Nobody(bool);
+    struct NoUsers(bool);
 
-    impl Users for Nobody {
+    impl Users for NoUsers {
         fn find(&mut self, _: &str, hash: Hash, _: bool) -> (Credential, Option<Proven>) {
             (Salted::new(hash, b"none", b"salt".to_vec(), 4096).credential(), None)
         }
@@ -292,11 +292,11 @@ mod tests {
         for is_token in [false, true] {
             let first = First::new("alice", is_token);
             let hello = first.header.clone() + &first.bare;
-            let step = Exchange::default().step(&offer, hello.as_bytes(), 0, &mut Nobody(false));
+            let step = Exchange::default().step(&offer, hello.as_bytes(), 0, &mut NoUsers(false));
             let Step::Challenge(_, exchange) = step else { panic!("no challenge") };
 
-            assert!(matches!(exchange.clone().step(&offer, b"proof", 0, &mut Nobody(false)), Step::Unready));
-            assert!(matches!(exchange.step(&offer, b"proof", 0, &mut Nobody(true)), Step::Refused(_)));
+            assert!(matches!(exchange.clone().step(&offer, b"proof", 0, &mut NoUsers(false)), Step::Unready));
+            assert!(matches!(exchange.step(&offer, b"proof", 0, &mut NoUsers(true)), Step::Refused(_)));
         }
     }
 

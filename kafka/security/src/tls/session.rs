@@ -424,9 +424,9 @@ mod tests {
                 let plain = feed(&mut server, records, 1 + round * 700).unwrap();
                 let mut buffer = vec![7; 20_000];
                 let len = server.seal_into(&Vec::from_iter(plain.chunks(1 + round * 150)), &mut buffer).unwrap();
-                let mut answer = &buffer[..len];
-                while !answer.is_empty() {
-                    client.read_tls(&mut answer).unwrap();
+                let mut response = &buffer[..len];
+                while !response.is_empty() {
+                    client.read_tls(&mut response).unwrap();
                     client.process_new_packets().unwrap();
                     let _ = client.reader().read_to_end(&mut echoed);
                 }
@@ -462,8 +462,8 @@ mod tests {
             match (feed(&mut server, bytes, 1_000), expected) {
                 (Ok(plain), Ok(expected)) => assert_eq!(plain, expected, "case {at}"),
                 (Err(_), Err(alert)) => {
-                    let told = feed(&mut client, server.take_alert(), 1_000).unwrap_err().to_string();
-                    assert!(told.contains(alert), "case {at}: {told}");
+                    let peer_error = feed(&mut client, server.take_alert(), 1_000).unwrap_err().to_string();
+                    assert!(peer_error.contains(alert), "case {at}: {peer_error}");
                 }
                 (got, _) => panic!("case {at}: {got:?}"),
             }

@@ -89,7 +89,7 @@ fn a_head_has_the_generation_of_its_restore_point() {
 }
 
 #[test]
-fn a_wrong_password_is_told_from_damage() {
+fn a_wrong_password_is_distinguished_from_damage() {
     let rig = begun();
     assert!(matches!(read(&rig, 8), Err(Failure::Refused(text)) if text.contains("remote.log.backup.password")));
 

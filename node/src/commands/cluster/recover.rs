@@ -337,9 +337,9 @@ fn confirm(io: &mut Io<'_>) -> Outcome {
     )?;
     write!(io.out, "Make this node the only voter? Type yes: ")?;
     io.out.flush()?;
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(failed)?;
-    if answer.trim() != "yes" {
+    let mut confirmation = String::new();
+    std::io::stdin().read_line(&mut confirmation).map_err(failed)?;
+    if confirmation.trim() != "yes" {
         return Err(failed("not confirmed, so nothing was changed").hint("type yes, or pass --yes"));
     }
     Ok(())

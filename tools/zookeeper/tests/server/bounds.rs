@@ -41,7 +41,7 @@ fn a_ping_keeps_a_session_and_a_trickle_does_not() {
 }
 
 #[test]
-fn requests_wait_while_answers_are_unread() {
+fn requests_wait_while_responses_are_unread() {
     let mut rig = Rig::new("");
     rig.server.handle_received(rig.client, &request(CHILDREN, "/", &[0]).repeat(2_000), 0);
     let wants = rig.server.wants(rig.client).unwrap();

@@ -94,9 +94,9 @@ impl Rig {
 
     /// Sends a request, and returns the response body or the error code.
     pub(crate) fn ask(&mut self, operation: i32, path: &str, rest: &[u8]) -> Result<Vec<u8>, i32> {
-        let answer = self.exchange(&request(operation, path, rest));
-        match int(&answer[16..]) {
-            0 => Ok(answer[20..].to_vec()),
+        let response = self.exchange(&request(operation, path, rest));
+        match int(&response[16..]) {
+            0 => Ok(response[20..].to_vec()),
             code => Err(code),
         }
     }

@@ -22,7 +22,7 @@ fn only_exists_watches_a_missing_znode() {
 }
 
 #[test]
-fn what_is_made_anew_between_two_versions_was_deleted() {
+fn a_znode_recreated_between_two_versions_is_reported_as_deleted() {
     let mut rig = Rig::new("");
     rig.ask(CHILDREN, "/brokers/ids", &[1]).unwrap();
     rig.ask(DATA, STATE, &[1]).unwrap();

@@ -151,7 +151,10 @@ mod tests {
         assert!(validate_one("sasl.jaas.config", "x").is_err());
         assert!(validate_one("listener.name.out.max.connections", "5").is_ok());
         assert!(validate_one("listener.name.out.max.connections", "many").is_err());
-        assert!(validate_one("listener.name.out.max.connection.creation.rate", "5").is_err(), "nobody would act on it");
+        assert!(
+            validate_one("listener.name.out.max.connection.creation.rate", "5").is_err(),
+            "it would have no effect"
+        );
         assert!(validate_one(PER_IP_OVERRIDES, "127.0.0.1:5, [::1]:6").is_ok());
         assert!(validate_one(PER_IP_OVERRIDES, "host.example:5,127.0.0.1:6").is_ok());
         assert!(validate_one(PER_IP_OVERRIDES, "host").is_err());
@@ -159,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_nobody_knows_are_bounded() {
+    fn unknown_names_are_bounded() {
         let many = |count: usize| (0..count).map(|n| (format!("my.{n}"), "x".to_owned())).collect::<Values>();
         assert_eq!(validate(&many(UNKNOWN_MAX), BrokerTarget::One), Ok(()));
         assert!(validate(&many(UNKNOWN_MAX + 1), BrokerTarget::One).is_err());

@@ -189,7 +189,7 @@ fn a_client_that_cannot_leave_during_a_hold_is_held_only_in_the_classic_protocol
     let (clients, _) = waiting_clients(&mut s, &["a"]);
     let beat = Beat(ConsumerHeartbeat { heartbeat_hold: HeartbeatHold::Classic, ..clients[0].beat().0 });
     let ticket = s.beat(beat);
-    assert_eq!(take_reply(&mut s, ticket).expect("answered at once").epoch, clients[0].epoch);
+    assert_eq!(take_reply(&mut s, ticket).expect("an immediate response").epoch, clients[0].epoch);
 }
 
 #[test]

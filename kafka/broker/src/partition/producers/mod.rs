@@ -381,7 +381,7 @@ impl Producers {
             }
             let room = PRODUCER_BATCHES_MAX - merged.batches.len();
             for batch in older.batches.iter().rev().filter(|batch| batch.last_offset < offset).take(room) {
-                // A retry that was appended again meanwhile has begun the sequence anew.
+                // A retry that was appended again meanwhile has restarted the sequence.
                 if merged.batches.front().is_some_and(|next| next.first != next_sequence(batch.last)) {
                     break;
                 }

@@ -67,7 +67,7 @@ enum State {
 }
 
 impl BucketReads {
-    /// The reader's next poll begins anew. A failure is returned until then.
+    /// The reader's next poll starts over. A failure is returned until then.
     pub(super) fn forget(&mut self, key: PartitionKey, reader: Reader) {
         self.by_reader.remove(&(key, reader));
     }

@@ -278,7 +278,7 @@ impl<'a, S: Storage> Repairs<'a, S> {
         }
     }
 
-    /// A partition's only replica may have lost its whole directory. One of several is copied anew instead.
+    /// A partition's only replica may have lost its whole directory. One of several is replicated again instead.
     fn rebuild_from_backup(&mut self, key: PartitionKey) {
         let Some(partition) = self.replicas.table.get_mut(&key).filter(|_| self.state.unusable.contains(&key)) else {
             return;

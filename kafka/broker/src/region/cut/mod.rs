@@ -336,7 +336,7 @@ impl Region {
         });
     }
 
-    pub(super) fn cut_answered(
+    pub(super) fn handle_cut_response(
         &mut self,
         cx: &mut Context<'_>,
         broker: i32,

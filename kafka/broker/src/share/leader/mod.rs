@@ -78,7 +78,7 @@ impl<C: Chunk> Leader<C> {
     }
 
     pub(crate) fn handle_acquire<S: Storage<Chunk = C>>(&mut self, cx: &mut Context<'_, S>, visit: Box<Visit<C>>) {
-        // Leaders are not told when offsets are reset or a group is deleted. Both need an empty group, so a new session follows.
+        // Leaders are not notified when offsets are reset or a group is deleted. Both need an empty group, so a new session follows.
         for &partition in &visit.added {
             if let Some(partition) =
                 self.table.get_mut(&ShareKey { partition, group: Arc::clone(&visit.session.group) })
@@ -146,11 +146,11 @@ impl<C: Chunk> Leader<C> {
         &mut self,
         cx: &mut Context<'_, S>,
         ticket: u64,
-        tell: PartitionResponse<C>,
+        partition_response: PartitionResponse<C>,
     ) {
         let Some((key, read)) = self.reads.remove(&ticket) else { return };
         let Some(partition) = self.table.get_mut(&key) else { unreachable!("{key} was dropped during a read") };
-        match (read, tell) {
+        match (read, partition_response) {
             (Read::StartOffset, PartitionResponse::ListOffsets(listed)) => partition.handle_start_offset(cx, listed),
             (Read::Records { ask, index, visit }, PartitionResponse::Fetch(fetched)) => {
                 partition.is_reading = false;
@@ -158,7 +158,7 @@ impl<C: Chunk> Leader<C> {
                     self.visit(cx, visit, index, Some((ask, fetched)));
                 }
             }
-            (read, tell) => unreachable!("{tell:?} for {read:?}"),
+            (read, partition_response) => unreachable!("{partition_response:?} for {read:?}"),
         }
         self.settle(cx, &key);
     }

@@ -2,19 +2,22 @@
 
 usage: .cache/venv/bin/python bench/hosts/reads.py [--io uring,posix] [--systems ringlog,kafka]
 
-It needs `cargo xtask install`, `cargo build --release -p node -p bench`, and $TMPDIR on a disk. The broker has the first CPU, and the
+It needs fio, `cargo xtask install`, `cargo build --release -p node -p bench`, and $TMPDIR on a disk. The broker has the first CPU, and the
 load the last. Each log is one partition of 16 KB batches, and each fetch asks for 1 MiB.
 
 All systems run side by side and take turns, so that a change in the host's speed hits them alike. A figure is the median of the rounds.
+Ringlog runs with each driver, and once more with `log.read.cache.on.write`.
 
 1. Kafka warms up until its rate is flat and its JIT compiler nearly idle.
 2. In each round, a log of 32 MB is read again and again. Then four consumers replay a new log at once, and do so a second time.
+   If that has not read the disk, fio then does, which bounds a first replay from disk. A repeated read may hit a hypervisor's cache.
 3. One consumer reads another new log twice.
 4. Ringlog's memory is read again after it has idled.
 """
 import argparse
 import collections
 import contextlib
+import json
 import os
 import pathlib
 import re
@@ -61,6 +64,13 @@ def read(nodes: clusters.Cluster, topic: str, **options: object) -> Read:
     return Read(result["mb_per_s"], cpu / result["bytes"] * 1e9, disk / result["bytes"])
 
 
+def fio_mb_per_s(nodes: clusters.Cluster, topic: str, size: int) -> float:
+    segment = min(nodes[1].data.glob(f"{topic}-0/*.log"))
+    options = f"--name=replay --readonly --rw=read --direct=1 --ioengine=libaio --bs=1M --iodepth=4 --size={size} --output-format=json"
+    report = json.loads(rig.run(*systems.pinned([BROKER_CPU]), "fio", f"--filename={segment}", *options.split()))
+    return report["jobs"][0]["read"]["bw_bytes"] / 1e6
+
+
 def warm_up(nodes: clusters.Cluster, seconds_max: int) -> bool:
     """Returns whether the JVM became warm. Small fetches get its code compiled sooner."""
     began = time.monotonic()
@@ -103,26 +113,32 @@ def main() -> None:
     parser.add_argument("--idle", type=int, default=60, help="the least time for which Ringlog idles, in seconds [default: 60]")
     args = parser.parse_args()
     drivers = args.io.split(",") if "ringlog" in args.systems else []
-    wanted = {f"Ringlog, {driver}": ("ringlog", driver) for driver in drivers} | ({"Kafka": ("kafka", "auto")} if "kafka" in args.systems else {})
+    wanted = {f"Ringlog, {driver}": ("ringlog", driver, {}) for driver in drivers}
+    wanted |= {f"Ringlog, {driver}, cache on write": ("ringlog", driver, {"log.read.cache.on.write": "true"}) for driver in drivers[:1]}
+    wanted |= {"Kafka": ("kafka", "auto", {})} if "kafka" in args.systems else {}
     rig.exit_after(len(wanted) * (args.rounds + 1) * (60 + args.seconds + args.megabytes / 10) + args.warm_up_max + args.idle)
 
     with contextlib.ExitStack() as stack:
-        running = {name: stack.enter_context(systems.cluster(system, [None], [BROKER_CPU], io)) for name, (system, io) in wanted.items()}
+        running = {name: stack.enter_context(systems.cluster(system, [None], [BROKER_CPU], io, settings))
+                   for name, (system, io, settings) in wanted.items()}
         before = {name: systems.memory_mb(nodes) for name, nodes in running.items()}
         for nodes in running.values():
             fill(nodes, "cached", min(CACHED_BYTES, args.megabytes * 10**6))
         if "Kafka" in running and not warm_up(running["Kafka"], args.warm_up_max):
             print(f"Kafka was still warming up after {args.warm_up_max} s.\n", flush=True)
 
-        rounds = collections.defaultdict(list)
+        rounds, fio = collections.defaultdict(list), collections.defaultdict(list)
         for number in range(args.rounds):
             for name in list(running)[::-1 if number % 2 else 1]:
                 rounds[name].append(measure_round(running[name], number, args))
+                if all(it.disk_bytes_per_byte < 0.05 for it in rounds[name][-1].values()):
+                    fio[name].append(fio_mb_per_s(running[name], f"replay-{number}", min(args.megabytes, 900) * 10**6))
         columns = {name: measure_passes(nodes, args.megabytes) | summarize(rounds[name]) for name, nodes in running.items()}
 
         time.sleep(args.idle if drivers else 0)
         for name, nodes in running.items():
-            columns[name] |= {"Resident memory before, MB": f"{before[name]:,.0f}",
+            columns[name] |= {"fio reads the same segment, MB/s": f"{statistics.median(fio[name]):,.0f}" if fio[name] else "–",
+                              "Resident memory before, MB": f"{before[name]:,.0f}",
                               "Resident memory at its peak, MB": f"{systems.memory_mb(nodes, 'VmHWM'):,.0f}",
                               f"Resident memory after idling for {args.idle} s, MB": f"{systems.memory_mb(nodes):,.0f}"}
     print(rig.table(columns))

@@ -50,7 +50,7 @@ pub(super) fn families(shards: &[Supplement], out: &mut Exposition<'_>) {
         shards.iter().enumerate().for_each(|(shard, it)| _ = out.series(&[("shard", &shard)], count(it)));
     }
 
-    out.family("ringlog_read_cache_bytes", Gauge, "Memory in the cache of records for lagging consumers.");
+    out.family("ringlog_read_cache_bytes", Gauge, "Memory in the read cache, borrowed or not.");
     for (shard, it) in shards.iter().enumerate() {
         out.series(&[("shard", &shard)], it.read_cache_bytes as u64);
     }

@@ -134,7 +134,10 @@ fn a_record_of_a_parked_partition_takes_few_visits_and_no_position_in_a_fetch() 
     let before = (cluster.brokers[0].partition_visits(), cluster.request_bytes);
     (10..35).for_each(|offset| produce_round(cluster, *conn, 4, offset));
     let (visits, bytes) = (cluster.brokers[0].partition_visits() - before.0, cluster.request_bytes - before.1);
-    assert!(visits <= 100 * 12 && bytes <= 100 * 440, "100 records take {visits} visits, and {bytes} bytes of requests");
+    assert!(
+        visits <= 100 * 12 && bytes <= 100 * 440,
+        "100 records take {visits} visits, and {bytes} bytes of requests"
+    );
 }
 
 #[test]

@@ -3,16 +3,24 @@
 use crate::summary::EpochStart;
 use std::ops::Range;
 
-/// The first offset at which the tier differs from the log, or the log's end if the tier goes beyond it.
+/// The first offset at which the tier differs from the log, or the log's end if the tier goes beyond it. The leader of
+/// `writer_epoch` has written the tier last.
 pub(crate) fn divergence(
     tier: &Range<i64>,
     tier_epochs: &[EpochStart],
+    writer_epoch: i32,
     log: &Range<i64>,
     log_epochs: &[EpochStart],
 ) -> Option<i64> {
     // A leader that has never had a record knows nothing better, and adopts the tier.
     if log.end == 0 {
         return None;
+    }
+
+    // The tier's log start offset is no verdict on records that were appended after it was written.
+    let last_deleted = Some(tier.start - 1).filter(|offset| log.contains(offset));
+    if let Some(offset) = last_deleted.filter(|offset| epoch_at(log_epochs, *offset) > Some(writer_epoch)) {
+        return Some(offset);
     }
 
     // Two histories can begin to differ only where their overlap or an epoch begins.
@@ -42,7 +50,7 @@ mod tests {
             epochs.iter().map(|&(epoch, start)| EpochStart { epoch, start }).collect()
         };
         let check = |log: Range<i64>, epochs: &[(i32, i64)], expected| {
-            let found = divergence(&(10..100), &history(&[(-1, 10), (1, 20), (3, 50)]), &log, &history(epochs));
+            let found = divergence(&(10..100), &history(&[(-1, 10), (1, 20), (3, 50)]), 3, &log, &history(epochs));
             assert_eq!(found, expected, "{log:?} {epochs:?}");
         };
 

@@ -20,13 +20,12 @@ impl Inner {
     ) -> Result<Resumed, Failure> {
         ticket.wait_for_turn().await;
         let partition = ticket.partition();
-        let align = async |manifest: &mut Manifest| match divergence(&manifest.offsets, &manifest.epochs, &log, epochs)
-        {
-            Some(offset) => {
+        let align = async |manifest: &mut Manifest| {
+            if let Some(offset) = divergence(&manifest.offsets, &manifest.epochs, manifest.leader_epoch, &log, epochs) {
                 marks::reached!("tiering: a manifest diverged from its leader's log");
-                Ok(self.set_aside(partition, manifest, offset).await?)
+                self.set_aside(partition, manifest, offset).await?;
             }
-            None => Ok(()),
+            Ok(())
         };
         let stored = self.update(ticket, None, align).await?;
         let manifest = &stored.manifest;

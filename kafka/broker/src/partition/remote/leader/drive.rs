@@ -101,8 +101,15 @@ impl<S: Storage> Tiering<'_, S> {
         self.state.leaders.scheduler.wake_at(key, timer.wake_ms);
     }
 
-    /// Applies the retention that needs no request, and returns the requests that are due after it.
+    /// Applies the deletions that need no request, and returns the requests that are due after them.
     fn decide(&mut self, key: PartitionKey, leader: &TieringLeader, view: &mut LogView, timer: &mut Timer) -> Work {
+        if let Some(log_start) = leader.missed_log_start(view, timer) {
+            let name = &self.replicas.table[&key].name;
+            tracing::info!("{name}-{}: an earlier leader has deleted the records below offset {log_start}", key.index);
+            self.raise_log_start(key, Offset(log_start));
+            *view = LogView { backup: view.backup, ..self.log_view(view.now, key) };
+        }
+
         let none = Summary::default();
         let mut work = leader.next_work(view, self.remote_log(key).summary().unwrap_or(&none), timer);
         if let Some(log_start) = work.log_start {

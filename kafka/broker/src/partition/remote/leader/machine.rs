@@ -11,11 +11,11 @@
 //! than the manifest, so any work that it indicates only starts a session, which reads the manifest and decides again.
 
 use super::backup::Schedule;
-use super::retention;
 use super::scheduler::Backoff;
 use super::session::{Session, SessionId};
 use super::upload::{self, Upload};
 use super::view::LogView;
+use super::{RECHECK_MS, retention};
 use crate::io::Timer;
 use tiering::request::Failure;
 use tiering::summary::{RetentionLimits, Summary};
@@ -112,6 +112,20 @@ impl TieringLeader {
             State::Resumed(session) => session.id() == id,
             State::Unresumed { .. } | State::Fenced(_) => false,
         }
+    }
+
+    /// The manifest's log start offset, if it is above the leader's. It was durable on all in-sync replicas, but an eligible
+    /// replica is not one of them. The resume has ruled out that the records below it were appended later.
+    pub(super) fn missed_log_start(&self, view: &LogView, timer: &mut Timer) -> Option<i64> {
+        let start = self.session()?.summary().offsets.start;
+        if !view.config.is_enabled || start <= view.log_start {
+            return None;
+        }
+        if start > view.high_watermark {
+            timer.after(RECHECK_MS);
+            return None;
+        }
+        Some(start)
     }
 
     /// `stored` is the replica's summary. `timer` gets the time at which the result may change by itself.

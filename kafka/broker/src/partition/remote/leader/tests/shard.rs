@@ -475,6 +475,24 @@ fn a_new_leader_trims_extents_that_its_summary_lacks() {
 }
 
 #[test]
+fn a_leader_that_has_missed_a_deletion_takes_its_log_start_offset_from_the_manifest() {
+    let mut old = Shard::new(MemoryBucket::new(), 0);
+    old.write_segments(2);
+    old.partitions.advance_log_start(KEY, 4);
+    old.apply(&[record::partition(KEY.topic, 0, vec![1], 1)]);
+    old.advance(3_600_000);
+    assert!(old.extents().is_empty());
+
+    let mut shard = Shard::new(old.bucket.clone(), 0);
+    shard.is_bucket_down = true;
+    shard.write_segments(3);
+    shard.is_bucket_down = false;
+    shard.apply(&[record::partition(KEY.topic, 0, vec![1], 2)]);
+    shard.advance(3_600_000);
+    assert_eq!((shard.log_start(), shard.extents()), (4, vec![4]));
+}
+
+#[test]
 fn an_empty_leader_continues_after_the_manifest() {
     let mut old = Shard::new(MemoryBucket::new(), 0);
     old.write_segments(2);

@@ -212,7 +212,7 @@ impl<C> Partition<C> {
         Ok(())
     }
 
-    /// The checks that precede validation: the partition is writable, led by this replica, and has disk space.
+    /// The checks that precede validation: the partition is writable, led by this replica, can detect duplicates, and has disk space.
     #[inline(always)]
     fn check_produce(&mut self, records: &[u8], acks: Acks, now: Now) -> Result<(), ProduceError> {
         if self.region.is_read_only() && !marks::injected_bug!("region: accept produces as a follower") {
@@ -225,6 +225,16 @@ impl<C> Partition<C> {
                 self.producers.expect_retry(batch.producer_id);
             }
             return Err(error);
+        }
+
+        if self.snapshots.incomplete_below().is_some()
+            && let Some(batch) = BatchSequence::peek(records)
+            && self.may_be_unknown_retry(&batch, now.mono_ms)
+        {
+            self.producers.expect_retry(batch.producer_id);
+            let message =
+                "the leader has lost its producer snapshot, and is loading the producer state from tiered storage";
+            return Err(ProduceError::new(ErrorCode::NotEnoughReplicas, message.to_owned()));
         }
 
         if self.disk.is_full() {

@@ -2,19 +2,29 @@
 //!
 //! Its local log knows nothing of the producers whose last batches are only in the bucket, so their retries would be appended
 //! again. Each extent has the producer state at its end. Once the manifest reaches the local log, the replica takes the older
-//! batches from there. Until then it writes no snapshot, so a restart finds the state incomplete again. Producers do not wait.
+//! batches from there. Until then it writes no snapshot, so a restart finds the state incomplete again. If it leads meanwhile, a
+//! batch that may be such a retry gets a retriable error.
 
 use super::{Tiering, TieringCall};
 use crate::io::Offset;
+use crate::partition::producers::BatchSequence;
 use crate::partition::replica::Partition;
 use crate::partition::{PartitionKey, snapshot};
 use crate::store::Storage;
 use tiering::request::{Failure, Operation, Request, Response};
 
+/// How long after its recovery a replica expects retries of batches that it does not know. Clients have given up by then:
+/// Java's after two minutes by default, and librdkafka's after five.
+const RETRY_WINDOW_MS: u64 = 300_000;
+
 impl<S: Storage> Tiering<'_, S> {
     /// Recovery has rebuilt the replica's producer state.
     pub(super) fn check_producers(&mut self, key: PartitionKey) {
-        if self.replicas.table.get_mut(&key).is_some_and(|partition| !partition.confirm_producers()) {
+        let Some(partition) = self.replicas.table.get_mut(&key) else { return };
+        if !partition.confirm_producers()
+            && let Some(remote) = partition.tiered_mut()
+        {
+            remote.unknown_retries_until_ms = self.replicas.now_ms + RETRY_WINDOW_MS;
             self.require_manifest(key);
         }
     }
@@ -70,6 +80,16 @@ impl<S: Storage> Tiering<'_, S> {
 }
 
 impl<C> Partition<C> {
+    /// Whether `batch` may be the retry of one that the incomplete producer state lacks. If the records just below the local log
+    /// are lost, so is their state, and there is nothing to wait for.
+    #[cold]
+    pub(in crate::partition) fn may_be_unknown_retry(&mut self, batch: &BatchSequence, now_ms: u64) -> bool {
+        let is_in_sequence = self.producers.has_batches(batch.producer_id) && self.producers.check(batch).is_ok();
+        !is_in_sequence
+            && !self.confirm_producers()
+            && self.tiered().is_some_and(|remote| now_ms < remote.unknown_retries_until_ms && remote.lost().is_none())
+    }
+
     /// Returns whether the producer state is complete. It also is if the log has no uploaded records that it does not cover.
     pub(in crate::partition) fn confirm_producers(&mut self) -> bool {
         let is_complete =

@@ -43,6 +43,8 @@ pub(crate) struct RemoteLog {
     pub(in crate::partition) backup_hold: Cell<Offset>,
     /// Offsets just below the local log that neither the bucket nor any replica has. Readers and uploads skip them.
     pub(super) lost: Option<Range<Offset>>,
+    /// While the [producer state is incomplete](super::producers): until when that holds producers back, in monotonic milliseconds.
+    pub(super) unknown_retries_until_ms: u64,
     pub(super) check: ManifestCheck,
     pub(super) restart: Restart,
     pub(super) restart_backoff: Backoff,
@@ -73,6 +75,7 @@ impl RemoteLog {
             hold: Offset(0),
             backup_hold: Cell::new(Offset(0)),
             lost: None,
+            unknown_retries_until_ms: 0,
             check: ManifestCheck::default(),
             restart: Restart::Idle,
             restart_backoff: Backoff::default(),

@@ -1,6 +1,7 @@
 //! The two start offsets of a tiered partition on a whole broker. These tests never make a state file durable,
 //! so each restart here is one without that file.
 
+mod producers;
 mod reads;
 mod replicas;
 

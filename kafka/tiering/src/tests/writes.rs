@@ -208,9 +208,9 @@ fn a_divergence_inside_a_page_keeps_every_extent() {
 fn an_emptied_manifest_does_not_delete_what_a_later_leader_has_appended_below_its_start() {
     let rig = Rig::new();
     rig.fill(5);
-    assert_eq!(rig.trim(0, Some(5), 0).unwrap().offsets, 5..5);
-    assert_eq!(rig.resume(1, 0..9, &[(0, 0), (1, 5)]).unwrap().summary.offsets, 5..5);
-    assert_eq!(rig.resume(1, 0..9, &[(0, 0), (1, 4)]).unwrap().summary.offsets, 0..0);
+    assert_eq!(rig.trim(0, Some(10), 0).unwrap().offsets, 10..10);
+    assert_eq!(rig.resume(1, 0..20, &[(0, 0), (1, 10)]).unwrap().summary.offsets, 10..10);
+    assert_eq!(rig.resume(1, 0..20, &[(0, 0), (1, 9)]).unwrap().summary.offsets, 0..0);
 }
 
 #[test]

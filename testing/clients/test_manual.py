@@ -616,7 +616,7 @@ def contents(directory):
     return {path.relative_to(directory): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
-@follows(RECOVERY, "Backup and restore")
+@follows(RECOVERY, "Copy log directories")
 def test_a_log_directory_is_copied_and_restored_twice(network, page):
     back_up, restore = page.take("unverified"), page.take("mktemp")
     host = with_orders(network)
@@ -651,7 +651,7 @@ def test_a_log_directory_is_copied_and_restored_twice(network, page):
 
 @pytest.mark.full
 def test_the_log_directories_of_a_cluster_are_copied_and_restored_twice(network):
-    back_up, restore = Page(RECOVERY, ["Backup and restore"]).unused
+    back_up, restore = Page(RECOVERY, ["Copy log directories"]).unused
     hosts = set_up_cluster(network)
     workload = Workload(hosts[0])
     for host in hosts:
@@ -684,7 +684,7 @@ def test_no_comment_interrupts_a_chain_of_commands():
 
 
 def test_a_failed_copy_or_restore_destroys_nothing(network):
-    back_up, restore = Page(RECOVERY, ["Backup and restore"]).unused
+    back_up, restore = Page(RECOVERY, ["Copy log directories"]).unused
     host = with_orders(network)
     host.terminate()
     data, latest = host.log_dir(), copies_of(host) / "latest"

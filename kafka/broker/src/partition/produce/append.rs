@@ -288,9 +288,10 @@ impl<C> Partition<C> {
         match error.code {
             // Unlike in Kafka, a sequence gap after a batch that got a retriable error is retriable too. On
             // OUT_OF_ORDER_SEQUENCE_NUMBER librdkafka bumps its epoch and renumbers all unacknowledged batches, which
-            // duplicates those that the previous leader has replicated.
+            // duplicates those that the previous leader has replicated, or that are in the bucket.
             ErrorCode::OutOfOrderSequenceNumber
-                if self.metadata.is_replicated() && self.producers.tolerate_gap(&batch) =>
+                if (self.metadata.is_replicated() || self.tiered().is_some())
+                    && self.producers.tolerate_gap(&batch) =>
             {
                 error.code = ErrorCode::NotLeaderOrFollower;
             }

@@ -47,6 +47,9 @@ fn a_retry_waits_for_the_producer_state_in_the_bucket() {
         .unwrap();
     let resumed = Resumed { summary: manifest(0, 8).unwrap(), offset: 8, producers };
     broker.handle_remote_result(ticket, Ok(Response::Resumed(resumed)), rig.world.now);
+
+    // This batch was in flight behind the refused one. A fatal error would make its producer renumber both.
+    assert_eq!(rig.send(7, 3).0, ErrorCode::NotLeaderOrFollower);
     assert_eq!([rig.send(7, 1), rig.send(7, 2)], [(ErrorCode::None, 7), (ErrorCode::None, 10)]);
 }
 

@@ -67,6 +67,8 @@ struct Conn {
     fetches: VecDeque<(u64, MemoryChunk)>,
     /// Empty for a request that gets no response.
     responses: BTreeMap<u64, Vec<u8>>,
+    /// The broker has dropped it, which the other end learns when it next sends.
+    is_reset: bool,
 }
 
 impl Replicas {
@@ -190,6 +192,11 @@ impl Replicas {
         self.advance(0);
     }
 
+    /// Resets the connections between nodes that have no fetch in flight, so that the next request on each fails.
+    pub fn reset_unused_links(&mut self) {
+        self.conns.iter_mut().for_each(|conn| conn.is_reset |= conn.link.is_some() && conn.fetches.is_empty());
+    }
+
     /// Runs for so many milliseconds.
     pub fn advance(&mut self, ms: u64) {
         let end_ms = self.now.mono_ms + ms;
@@ -231,6 +238,12 @@ impl Replicas {
                     let conn = self.connect(usize::from(to.address.port) * self.shards + (shard + 1) % self.shards);
                     self.conns[conn.0 as usize].link = Some((index, link));
                     self.links.insert((index, link), conn);
+                }
+                Effect::Cluster(ClusterEffect::Send(link, _))
+                    if self.conns[self.links[&(index, link)].0 as usize].is_reset =>
+                {
+                    let closed = ClusterInput::Closed(link, std::io::ErrorKind::ConnectionReset.into());
+                    self.inputs.push_back((index, Delivery::Input(Input::Cluster(closed))));
                 }
                 Effect::Cluster(ClusterEffect::Send(link, mut frame)) => {
                     self.packet_count += u64::from(used_links.insert(link));

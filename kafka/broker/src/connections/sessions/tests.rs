@@ -139,6 +139,17 @@ fn notifications_between_two_fetches_are_kept_once() {
     assert_eq!([parked.take_deferred(), parked.take_deferred()], [vec![KEY], vec![]]);
 }
 
+/// As when the next fetch completes before it can read the partition.
+#[test]
+fn a_notification_can_be_deferred_again() {
+    let (mut sessions, id) = with_parked_partition();
+    let parked = &mut sessions.get_mut(id).unwrap().parked;
+    for _ in 0..2 {
+        parked.defer(KEY);
+        assert_eq!(parked.take_deferred(), [KEY]);
+    }
+}
+
 #[test]
 fn a_partition_that_rewinds_in_the_quiet_queue_is_included_without_records() {
     let sessions = &mut cache(1);

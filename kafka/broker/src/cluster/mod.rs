@@ -19,6 +19,7 @@ pub(crate) mod probe_files;
 pub(crate) mod provenance;
 pub(crate) mod remote_deletions;
 pub(crate) mod replica_check;
+mod silence;
 pub(crate) mod tiered;
 
 use crate::log_dirs::DirId;

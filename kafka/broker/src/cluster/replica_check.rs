@@ -4,9 +4,10 @@
 //! A replica check also runs on demand, and skips quiescent partitions. It sends ISR changes, replica reports and directory
 //! assignments to the controller, finds the replicas to replace, and checkpoints the high watermarks.
 
+use super::silence::{Cause, Silence};
 use crate::cluster::ClusterEffect;
 use crate::cluster::links::{Call, Outcome};
-use crate::io::{PartitionEpoch, Timer};
+use crate::io::{PartitionEpoch, ShardId, Timer};
 use crate::limits::{CONTROLLER_RETRY_MS, REPLICA_CHECK_MS};
 use crate::metadata::features::DIRECTORIES_SINCE;
 use crate::partition::Partitions;
@@ -56,6 +57,7 @@ pub(crate) struct ReplicaCheck {
     checkpoint_ms: u64,
     /// The high watermarks that were stored last.
     stored: Vec<u8>,
+    silence: Silence,
 }
 
 impl ReplicaCheck {
@@ -69,10 +71,22 @@ impl ReplicaCheck {
     /// Schedules the next replica check. Returns the checkpoint to store, if one is due.
     pub(crate) fn begin(
         &mut self,
+        shard: ShardId,
         partitions: &mut Partitions<impl Storage>,
         cluster: &ClusterSettings,
         timer: &mut Timer,
     ) -> Option<ClusterEffect> {
+        // A pause stops all shards, so the first one logs it for the node.
+        if let Some(paused_ms) = self.silence.handle_check(cluster, timer.now_ms)
+            && shard == ShardId(0)
+            && partitions.has_peers
+        {
+            tracing::warn!(
+                "this node was unresponsive for about {paused_ms} ms, so its partitions may get other leaders. Check whether \
+                 its process or machine was paused, or lacks CPU or memory"
+            );
+        }
+
         self.due_ms = timer.after(REPLICA_CHECK_MS.min(cluster.replica_lag_time_max_ms.div_ceil(2)));
         if timer.now_ms < self.checkpoint_ms {
             return None;
@@ -96,7 +110,21 @@ impl ReplicaCheck {
             self.propose(cx, partitions, &me, cluster);
         }
         partitions.with_repairs(|repairs| repairs.start_salvages(cx.image));
-        let reports = partitions.replica_reports(cx.image, cluster);
+        let (reports, silent) = partitions.replica_reports(cx.image, cluster);
+        if let Some(key) = silent
+            && let Some(cause) = self.silence.handle_transfer(cluster, timer.now_ms)
+        {
+            let (name, index, for_ms) = (cx.image.topic_name(key.topic), key.index, cluster.peer_timeout_ms());
+            match cause {
+                Cause::Pause(paused_ms) => tracing::info!(
+                    "after a pause of {paused_ms} ms, this broker requests a leadership transfer for partitions such as {name}-{index}"
+                ),
+                Cause::Network => tracing::warn!(
+                    "no follower that could lead has fetched partitions such as {name}-{index} for {for_ms} ms, so this broker \
+                     requests their leadership transfer. Check that the other brokers can connect to it"
+                ),
+            }
+        }
         self.report(cx, reports, &me, timer.now_ms);
         let actions = partitions.replica_actions(cx.image, &cluster.directory_ids);
         partitions.finish_replica_check(cx.image, cluster);

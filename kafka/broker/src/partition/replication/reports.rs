@@ -69,10 +69,15 @@ impl<S: Storage> Partitions<S> {
         }
     }
 
-    /// The reports to send to the controller now, at most one per replica.
-    pub(crate) fn replica_reports(&mut self, image: &MetadataImage, cluster: &ClusterSettings) -> Vec<Report> {
+    /// The reports to send to the controller now, at most one per replica. Also returns the first partition that newly requests a
+    /// handover because no follower fetches.
+    pub(crate) fn replica_reports(
+        &mut self,
+        image: &MetadataImage,
+        cluster: &ClusterSettings,
+    ) -> (Vec<Report>, Option<PartitionKey>) {
         let (me, now_ms, mut reports) = (self.settings.node_id, self.now_ms, Vec::new());
-        let mut unconfirmed = Vec::new();
+        let (mut unconfirmed, mut silent) = (Vec::new(), None);
         for key in &self.keys_to_check() {
             let Some(partition) = self.table.get_mut(key) else { continue };
             if !partition.metadata.is_replicated() || partition.status.is_truncating() {
@@ -101,6 +106,7 @@ impl<S: Storage> Partitions<S> {
             let is_intact = is_locally_intact && partition.is_remote_tier_confirmed();
             unconfirmed.extend((is_locally_intact && !is_intact).then_some(*key));
 
+            let note_silent = || silent = silent.or(Some(*key));
             let kind = if state.leader < 0 && image.compares_logs(state) {
                 // The log end offset is unknown until the repair has run recovery again.
                 if partition.status.health() == Health::Unwritable && partition.is_repairing() {
@@ -110,7 +116,7 @@ impl<S: Storage> Partitions<S> {
             } else if partition.disk.cannot_append() && others_meet_min_isr && is_in_isr {
                 marks::reached!("follower: a replica that cannot write asked to leave the ISR");
                 Kind::LeaveIsr
-            } else if requests_handover_if_unreachable(partition, key.index, state, me, now_ms, cluster)
+            } else if requests_handover_if_unreachable(partition, state, me, now_ms, cluster, note_silent)
                 || (state.leader == me && state.isr.len() > 1 && requests_handover_if_damaged(partition, now_ms))
             {
                 Kind::HandOver
@@ -122,7 +128,7 @@ impl<S: Storage> Partitions<S> {
             reports.push(Report { key: *key, leader_epoch: partition.metadata.leader_epoch().0, kind });
         }
         unconfirmed.into_iter().for_each(|key| self.report(key, Change::VerifiedLocally));
-        reports
+        (reports, silent)
     }
 
     /// Whether the replica copies no records, because its disk is full and the ISR is large enough without it.
@@ -177,11 +183,11 @@ fn requests_handover_if_damaged<C>(partition: &mut Partition<C>, now_ms: u64) ->
 /// can reach the controller but not this leader, so the fault is probably the leader's.
 fn requests_handover_if_unreachable<C>(
     partition: &mut Partition<C>,
-    index: i32,
     state: &PartitionImage,
     me: i32,
     now_ms: u64,
     cluster: &ClusterSettings,
+    on_new_request: impl FnOnce(),
 ) -> bool {
     let (for_ms, epoch) = (cluster.peer_timeout_ms(), partition.metadata.leader_epoch());
     let HandoverRateLimit { handover, resignation } = &mut partition.handover_rate_limit;
@@ -208,11 +214,7 @@ fn requests_handover_if_unreachable<C>(
 
     if request.try_start(epoch, interval_ms, now_ms) {
         marks::reached!("leader: requested a handover because no follower fetches");
-        tracing::warn!(
-            "{}-{index}: no follower that could lead has fetched for {for_ms} ms, so this broker requests a leadership transfer. \
-             Check that the other brokers can connect to it",
-            partition.name
-        );
+        on_new_request();
     }
     request.is_active(epoch)
 }

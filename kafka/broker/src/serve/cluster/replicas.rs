@@ -36,8 +36,9 @@ impl<S: Storage> Broker<S> {
         if !self.cluster.replica_check.is_due(&mut self.partitions, timer) || self.cluster.is_shutdown_complete {
             return;
         }
-        self.effects
-            .extend(self.cluster.replica_check.begin(&mut self.partitions, cluster, timer).map(Effect::Cluster));
+        self.effects.extend(
+            self.cluster.replica_check.begin(self.shard, &mut self.partitions, cluster, timer).map(Effect::Cluster),
+        );
 
         self.partitions.advance_high_watermarks();
         self.partitions.with_repairs(|repairs| repairs.schedule_repairs());

@@ -27,7 +27,7 @@ impl Rig {
     fn reports_intact(&mut self, image: &MetadataImage) -> bool {
         let partitions = &mut self.world.brokers[0].partitions;
         partitions.recheck_all_replicas();
-        partitions.replica_reports(image, image.settings().cluster()).iter().any(|report| report.kind == Kind::Intact)
+        partitions.replica_reports(image, image.settings().cluster()).0.iter().any(|report| report.kind == Kind::Intact)
     }
 }
 

@@ -167,7 +167,8 @@ def run_through_kills(cluster: ProxiedCluster, loss: Loss, start: Callable[[], B
 
 def differences(found: list[str], expected: list[str]) -> dict[str, list[str]]:
     """Empty if each expected value was found exactly once, and no other."""
-    surplus = collections.Counter(found) - collections.Counter(expected)
-    kinds = {"lost": [it for it in expected if it not in found], "duplicated": [it for it in surplus if it in expected],
-             "unexpected": [it for it in surplus if it not in expected]}
+    counts, wanted = collections.Counter(found), collections.Counter(expected)
+    surplus = counts - wanted
+    kinds = {"lost": [it for it in wanted if it not in counts], "duplicated": [it for it in surplus if it in wanted],
+             "unexpected": [it for it in surplus if it not in wanted]}
     return {kind: values for kind, values in kinds.items() if values}

@@ -5,7 +5,7 @@
 #   install.sh                  what the quick tier needs
 #   install.sh --full           also Kafka 3.9, Burrow, franz-go, Confluent's JavaScript serializers,
 #                               Azurite, SeaweedFS, and the previous release of Ringlog
-#   install.sh --applications   what the quick tier needs, and Flink, Spark, Debezium, PostgreSQL, Spring Kafka and sarama
+#   install.sh --applications   what the quick tier needs, and Flink, Spark, Debezium, PostgreSQL, Iceberg, Spring Kafka and sarama
 #   install.sh --engines        what the quick tier needs, the virtual machine of engines/vm (as root), and Testcontainers
 #
 # Python, Java, Maven, Node.js and Go must be on the PATH, in the versions below: Debian's are too old. As root, it installs other missing
@@ -87,11 +87,12 @@ jars() {
 
 application_jars() {
   local name goal=(dependency:copy-dependencies -DincludeScope=runtime)
-  for name in flink-1 flink-2 spark spring; do
+  for name in flink-1 flink-2 spark spring avro-converter; do
     jars "$name" "applications/pom-$name.xml" "applications/$name" "${goal[@]}"
   done
   # Connect takes each subdirectory of plugin.path for a plugin, and provides its own API.
   jars debezium applications/pom-debezium.xml applications/debezium/postgres "${goal[@]}" -DexcludeGroupIds=org.apache.kafka,org.slf4j
+  jars iceberg applications/pom-iceberg.xml applications/iceberg/sink "${goal[@]}" -DexcludeGroupIds=org.apache.kafka,org.slf4j
 }
 
 with_maven() {
@@ -247,6 +248,14 @@ kubernetes_schemas() {
   stamp kubernetes "$here/deployment/requirements.txt"
 }
 
+pyiceberg() {
+  $applications && has_venv || return 0
+  if current pyiceberg "$here/applications/requirements.txt" && is_usable "$cache/applications/pyiceberg"; then return; fi
+  rm -f "$cache/pyiceberg.stamp"
+  environment "$cache/applications/pyiceberg" "$here/applications/requirements.txt"
+  stamp pyiceberg "$here/applications/requirements.txt"
+}
+
 # server PACKAGE DIRECTORY PROGRAM…: links to the programs if they are installed. Otherwise their Debian package is unpacked,
 # because installing it would start a service.
 server() {
@@ -318,7 +327,7 @@ if has flock && ! flock -n 9; then
 fi
 
 pids=()
-for part in with_maven with_pip with_npm with_go franz_go_sr sarama with_conda guest testcontainers_programs kubernetes_schemas servers previous_release semver_checks; do
+for part in with_maven with_pip with_npm with_go franz_go_sr sarama with_conda guest testcontainers_programs kubernetes_schemas pyiceberg servers previous_release semver_checks; do
   "$part" &
   pids+=($!)
 done

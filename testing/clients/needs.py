@@ -48,8 +48,9 @@ INSTALLED = {
     "serializers/bin": "franz-go's sr (Go 1.27, then install.sh --full)",
     **{f"testcontainers/{name}": f"Testcontainers for {name.title()} (install.sh --engines)" for name in ("java", "go", "rust")},
     "applications/postgresql/bin": "PostgreSQL (micromamba, then install.sh --applications)",
+    "applications/pyiceberg/bin": "pyiceberg (install.sh --applications)",
     **{f"applications/{name}": f"the jars of {name} (JDK 25 and Maven 3.10, then install.sh --applications)"
-       for name in ("debezium", "flink-1", "flink-2", "spark", "spring")},
+       for name in ("avro-converter", "debezium", "flink-1", "flink-2", "iceberg", "spark", "spring")},
     **{f"applications/sarama-{version}/client": f"sarama {version} (Go 1.27, then install.sh --applications)"
        for version in ("1.45.2", "1.63.0")},
 }

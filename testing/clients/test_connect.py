@@ -17,7 +17,7 @@ JARS = [f"{servers.ECOSYSTEM_LIBS}/slf4j-simple-1.7.36.jar"]
 class Worker(Background):
     """One Connect process with its REST interface on a free port."""
 
-    def __init__(self, main, folder, address, settings, *connectors):
+    def __init__(self, main, folder, address, settings, *connectors, jars=()):
         super().__init__(folder / "log")
         self.port = servers.free_port()
         properties = {
@@ -30,7 +30,7 @@ class Worker(Background):
         folder.mkdir()
         files = [servers.write_properties(folder / "worker.properties", properties)]
         files += [servers.write_properties(folder / f"{c['name']}.properties", c) for c in connectors]
-        self.spawn(servers.java_command(CLI + main, *files, classes=JARS))
+        self.spawn(servers.java_command(CLI + main, *files, classes=[*JARS, *jars]))
 
     def ask(self, path, body=None, method="GET"):
         """Status and answer; status 0 while nobody listens."""

@@ -23,6 +23,7 @@ PRODUCTION, METRICS, TROUBLESHOOTING, COMPATIBILITY, CONFIGURATION, CONTAINERS, 
 #: Sections whose examples are not run: the reason.
 NOT_FOLLOWED = {
     (PRODUCTION, "Install"): "packaging/debian/check installs the package",
+    (COMPATIBILITY, "Iceberg tables"): "needs the sink; applications/test_iceberg.py runs it",
     (CONTAINERS, "Containers and Kubernetes"): "needs a container engine; test_artifacts.py runs the image",
     (CONTAINERS, "Docker Compose"): "needs a container engine; test_containers.py runs the file's containers",
     (CONTAINERS, "Helm"): "needs Kubernetes; test_helm.py runs the chart's pods",

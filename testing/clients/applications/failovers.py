@@ -18,7 +18,7 @@ from proxies import Handler, Proxy
 
 #: Flink and Spark need minutes to start on a busy machine. Only a hang reaches this.
 TIMEOUT_S = 600
-PRODUCE, END_TXN = 0, 26
+PRODUCE, END_TXN, TXN_OFFSET_COMMIT = 0, 26, 28
 
 
 class Loss(NamedTuple):
@@ -31,6 +31,7 @@ class Loss(NamedTuple):
 COMMITS = Loss(END_TXN, "request")
 RECORDS = Loss(PRODUCE, "request")
 ACKNOWLEDGEMENTS = Loss(PRODUCE, "response")
+OFFSET_ACKNOWLEDGEMENTS = Loss(TXN_OFFSET_COMMIT, "response")
 
 
 class LossyProxy(Proxy):

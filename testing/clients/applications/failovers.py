@@ -18,7 +18,7 @@ from proxies import Handler, Proxy
 
 #: Flink and Spark need minutes to start on a busy machine. Only a hang reaches this.
 TIMEOUT_S = 600
-PRODUCE, END_TXN = 0, 26
+PRODUCE, END_TXN, TXN_OFFSET_COMMIT = 0, 26, 28
 
 
 class Loss(NamedTuple):
@@ -31,6 +31,7 @@ class Loss(NamedTuple):
 COMMITS = Loss(END_TXN, "request")
 RECORDS = Loss(PRODUCE, "request")
 ACKNOWLEDGEMENTS = Loss(PRODUCE, "response")
+OFFSET_ACKNOWLEDGEMENTS = Loss(TXN_OFFSET_COMMIT, "response")
 
 
 class LossyProxy(Proxy):
@@ -167,7 +168,8 @@ def run_through_kills(cluster: ProxiedCluster, loss: Loss, start: Callable[[], B
 
 def differences(found: list[str], expected: list[str]) -> dict[str, list[str]]:
     """Empty if each expected value was found exactly once, and no other."""
-    surplus = collections.Counter(found) - collections.Counter(expected)
-    kinds = {"lost": [it for it in expected if it not in found], "duplicated": [it for it in surplus if it in expected],
-             "unexpected": [it for it in surplus if it not in expected]}
+    counts, wanted = collections.Counter(found), collections.Counter(expected)
+    surplus = counts - wanted
+    kinds = {"lost": [it for it in wanted if it not in counts], "duplicated": [it for it in surplus if it in wanted],
+             "unexpected": [it for it in surplus if it not in wanted]}
     return {kind: values for kind, values in kinds.items() if values}

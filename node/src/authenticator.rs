@@ -7,6 +7,7 @@ use crate::credential_reload::CredentialReloader;
 use client::time::now_ms;
 use http_server::Rejection;
 use security::ListenerSecurity;
+use security::acl::Groups;
 use security::listener::Certificates;
 use security::sasl::jwt::{Claims, Invalid, Validator};
 use security::sasl::server::Check;
@@ -49,6 +50,8 @@ impl Listeners {
                 }
             }
         }
+        // The first listener that accepts a token decides. One that ignores groups must not hide their DENY ACLs.
+        validators.sort_by_key(|validator| !validator.reads_groups());
         (!mutual.is_empty() || !validators.is_empty()).then_some(Listeners { renewal, mutual, validators })
     }
 }
@@ -80,12 +83,16 @@ impl console::Authenticator for Listeners {
     }
 
     fn identify_token(&self, token: &str) -> Result<Claims, Rejection> {
-        verdict(self.validators.iter().map(|validator| validator.validate(token, now_ms())))
+        self.identify_token_with_groups(token).map(|(claims, _)| claims)
+    }
+
+    fn identify_token_with_groups(&self, token: &str) -> Result<(Claims, Groups), Rejection> {
+        verdict(self.validators.iter().map(|validator| validator.validate_with_groups(token, now_ms())))
     }
 }
 
 /// A token is valid if any listener accepts it, and invalid only if every listener could check it.
-fn verdict(results: impl IntoIterator<Item = Result<Claims, Invalid>>) -> Result<Claims, Rejection> {
+fn verdict<T>(results: impl IntoIterator<Item = Result<T, Invalid>>) -> Result<T, Rejection> {
     let (mut reason, mut lacks_keys) = ("no listener uses OAUTHBEARER", false);
     for result in results {
         match result {
@@ -109,7 +116,7 @@ mod tests {
     #[test]
     fn a_token_is_invalid_only_if_every_listener_could_check_it() {
         let claims = Claims { subject: "alice".to_owned(), expires_ms: 1 };
-        let (wrong, no_keys) = (|| Err(Invalid::Token("wrong")), || Err(Invalid::NoKeys));
+        let (wrong, no_keys) = (|| Err::<Claims, _>(Invalid::Token("wrong")), || Err(Invalid::NoKeys));
 
         assert_eq!(verdict([wrong(), wrong()]), Err(Rejection::Invalid("wrong".to_owned())));
         assert!(matches!(verdict([no_keys(), wrong()]), Err(Rejection::NotLoaded(_))));

@@ -26,6 +26,7 @@ pub use settings::{Keys, SettingError};
 /// For Ringlog's own crates. Unsupported: it can change in any release.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::acl::principal::{GroupSupport, Principal};
     pub use crate::http::http_agent;
 }
 

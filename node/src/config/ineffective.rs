@@ -49,8 +49,13 @@ const SECURITY_ENABLING_KEYS: &[&str] =
     &["sasl.enabled.mechanisms", CLIENT_AUTH, "ssl.keystore.key", "ssl.keystore.location"];
 
 /// Prefixes of the keys by which a listener validates OAuth tokens.
-const OAUTH_VALIDATOR_PREFIXES: &[&str] =
-    &["sasl.oauthbearer.clock.", "sasl.oauthbearer.expected.", "sasl.oauthbearer.jwks.", "sasl.oauthbearer.sub."];
+const OAUTH_VALIDATOR_PREFIXES: &[&str] = &[
+    "sasl.oauthbearer.clock.",
+    "sasl.oauthbearer.expected.",
+    "sasl.oauthbearer.groups.",
+    "sasl.oauthbearer.jwks.",
+    "sasl.oauthbearer.sub.",
+];
 
 /// Prefixes of the keys that only a broker reads. Controllers read the defaults for topics and the bounds of group
 /// configurations too.

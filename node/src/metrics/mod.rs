@@ -39,6 +39,7 @@ use console::exposition::Exposition;
 use console::{Authenticator, ClientRoutes, Console, Health, Listener, Node, Subject, Summary};
 use probe::{Probes, Readings};
 use security::Secret;
+use security::acl::Groups;
 use std::io::{self, IsTerminal};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -338,7 +339,16 @@ impl Node for NodeMonitor {
     }
 
     fn schema_registry(&self, user: Option<&str>, peer: IpAddr) -> Option<registry_client::Client> {
-        self.registry.client(user, peer)
+        self.schema_registry_with_groups(user, Groups::NONE, peer)
+    }
+
+    fn schema_registry_with_groups(
+        &self,
+        user: Option<&str>,
+        groups: &Groups,
+        peer: IpAddr,
+    ) -> Option<registry_client::Client> {
+        self.registry.client(user, groups, peer)
     }
 
     fn schema_registry_read_only(&self) -> Option<String> {

@@ -5,9 +5,9 @@ use broker::internal::{SchemaFeed, SchemaTable, SchemaWriteBlock};
 use broker::metadata::MetadataImage;
 use http_server::Rejection;
 use protocol::batch::SchemaRef;
-use registry::{Caller, Credentials, Host, Index, Permission, ReadOnly, Registry};
+use registry::{Caller, Credentials, Host, Index, Permission, ReadOnly, Registry, Requester};
 use schemas::wire::SchemaId;
-use security::acl::{CLUSTER, Operation, Requester, Resource, Verdict};
+use security::acl::{self, CLUSTER, Operation, Resource, Verdict};
 use std::net::IpAddr;
 use std::sync::{Arc, Once, OnceLock};
 
@@ -59,6 +59,10 @@ impl Host for NodeHost {
     }
 
     fn identify(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, Rejection> {
+        self.identify_requester(credentials, peer).map(|requester| requester.caller)
+    }
+
+    fn identify_requester(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Requester, Rejection> {
         // There is an image once the shards serve, so this port decides no earlier than the broker's listeners do.
         let image = self.image();
         if image.is_none() && self.logins.is_secured() {
@@ -66,11 +70,15 @@ impl Host for NodeHost {
                 "the broker is starting, and has not loaded its users and ACLs".to_owned(),
             ));
         }
-        let user = self.logins.authenticate(credentials, image.as_deref())?;
-        Ok(super::logins::caller(user.as_deref(), peer))
+        let (user, groups) = self.logins.authenticate(credentials, image.as_deref())?;
+        Ok(Requester::new(super::logins::caller(user.as_deref(), peer), groups))
     }
 
     fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool {
+        self.allows_requester(&caller.clone().into(), permission)
+    }
+
+    fn allows_requester(&self, Requester { caller, groups, .. }: &Requester, permission: Permission<'_>) -> bool {
         let Some(image) = self.feeds().first().and_then(|feed| feed.image()) else {
             return !self.logins.has_authorizer;
         };
@@ -82,8 +90,8 @@ impl Host for NodeHost {
             Permission::AlterTopicConfigs(name) => (Operation::AlterConfigs, Resource::Topic, name),
             Permission::AlterClusterConfigs => (Operation::AlterConfigs, Resource::Cluster, CLUSTER),
         };
-        let requester = Requester { principal: &caller.principal, host: caller.peer };
-        match authorizer.decide(&image.clients().acls, requester, operation, resource, name) {
+        let requester = acl::Requester { principal: &caller.principal, host: caller.peer };
+        match authorizer.decide_with_groups(&image.clients().acls, requester, groups, operation, resource, name) {
             // Until the metadata is loaded, the absence of an ACL proves nothing.
             Verdict::DefaultAllow => image.end_offset() > 0,
             verdict => verdict.allows(),

@@ -11,6 +11,7 @@ use broker::metadata::MetadataImage;
 use console::Authenticator;
 use http_server::Rejection;
 use registry::{Caller, Credentials};
+use security::acl::Groups;
 use security::listener::Certificates;
 use security::sasl::scram::{Credential, Hash, ITERATIONS, Salted};
 use security::sasl::server::Check;
@@ -52,32 +53,37 @@ impl Logins {
         self.is_required || self.has_authorizer
     }
 
-    /// Returns the user's name, or `None` for an anonymous client. Without credentials it neither sleeps nor verifies
-    /// anything.
+    /// Returns the user's name, or `None` for an anonymous client, and their groups. Without credentials it neither
+    /// sleeps nor verifies anything.
     pub(super) fn authenticate(
         &self,
         credentials: Credentials<'_>,
         image: Option<&MetadataImage>,
-    ) -> Result<Option<String>, Rejection> {
+    ) -> Result<(Option<String>, Groups), Rejection> {
+        let without_groups = |user: String| (Some(user), Groups::default());
         let others = self.tokens_and_certificates.as_ref();
         let authorization = credentials.authorization.filter(|_| self.is_required);
         if let Some((scheme, value)) = authorization.and_then(|it| it.trim().split_once(' ')) {
             if scheme.eq_ignore_ascii_case("basic") {
                 let user = self.basic(value.trim(), image).inspect_err(|_| std::thread::sleep(FAILURE_DELAY));
-                return user.map(Some).map_err(Rejection::Invalid);
+                return user.map(without_groups).map_err(Rejection::Invalid);
             } else if scheme.eq_ignore_ascii_case("bearer") {
                 let why = "a bearer token needs a listener with OAUTHBEARER, and HTTPS or loopback";
                 let others = others.ok_or_else(|| Rejection::Invalid(why.to_owned()))?;
-                return others.identify_token(value.trim()).map(|claims| Some(claims.subject));
+                return others
+                    .identify_token_with_groups(value.trim())
+                    .map(|(claims, groups)| (Some(claims.subject), groups));
             }
         }
 
         match others.filter(|it| it.accepts_certificates() && !credentials.certificates.is_empty()) {
-            Some(others) => others.verify_certificate(credentials.certificates).map(Some).map_err(Rejection::Invalid),
+            Some(others) => {
+                others.verify_certificate(credentials.certificates).map(without_groups).map_err(Rejection::Invalid)
+            }
             None if self.is_required => {
                 Err(Rejection::Invalid("send the credentials of a user of the brokers".to_owned()))
             }
-            None => Ok(None),
+            None => Ok((None, Groups::default())),
         }
     }
 
@@ -170,7 +176,10 @@ mod tests {
         };
         let user = |logins: &Logins, pair: Option<&str>| {
             let header = pair.map(|pair| format!("Basic {}", STANDARD.encode(pair)));
-            logins.authenticate(Credentials { authorization: header.as_deref(), certificates: &[] }, None).ok()
+            logins
+                .authenticate(Credentials { authorization: header.as_deref(), certificates: &[] }, None)
+                .ok()
+                .map(|(user, _)| user)
         };
 
         assert_eq!(user(&logins, Some("alice:secret")), Some(Some("alice".to_owned())));

@@ -17,8 +17,9 @@ use host::{NodeHost, Shards};
 use http_server::Listener;
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
-use registry::{Caller, Registry};
+use registry::{Registry, Requester};
 use security::Secret;
+use security::acl::Groups;
 use std::io;
 use std::net::IpAddr;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -97,10 +98,11 @@ impl SchemaRegistry {
     }
 
     /// The console's client: of the external registry, or else of this one. Either has the permissions of `user`.
-    pub(crate) fn client(&self, user: Option<&str>, peer: IpAddr) -> Option<registry_client::Client> {
-        let (registry, caller) = (Arc::clone(&self.registry), logins::caller(user, peer));
+    pub(crate) fn client(&self, user: Option<&str>, groups: &Groups, peer: IpAddr) -> Option<registry_client::Client> {
+        let registry = Arc::clone(&self.registry);
+        let requester = Requester::new(logins::caller(user, peer), groups.clone());
         let Some((url, user_info)) = &self.external else {
-            return Some(registry_client::Client::new(InProcess { registry, caller }));
+            return Some(registry_client::Client::new(InProcess { registry, requester }));
         };
 
         // The external registry sees only the node's credentials, so the ACLs are applied here.
@@ -108,7 +110,7 @@ impl SchemaRegistry {
         if !self.host.logins.has_authorizer {
             return Some(client);
         }
-        Some(registry_client::restrict(client, move |subject| registry.may_read(&caller, subject)))
+        Some(registry_client::restrict(client, move |subject| registry.may_read_as(&requester, subject)))
     }
 
     /// Why the console cannot change schemas. An external registry would authorize the node, not the user.
@@ -175,11 +177,11 @@ fn fail_catch_up(feeds: &[Arc<SchemaFeed>], error: &io::Error) {
 
 struct InProcess {
     registry: Arc<Registry>,
-    caller: Caller,
+    requester: Requester,
 }
 
 impl registry_client::Transport for InProcess {
     fn send(&self, method: &str, path_and_query: &str, body: Option<&str>) -> Result<(u16, String), String> {
-        Ok(self.registry.call(&self.caller, method, path_and_query, body))
+        Ok(self.registry.call_as(&self.requester, method, path_and_query, body))
     }
 }

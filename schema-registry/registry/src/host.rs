@@ -2,6 +2,7 @@
 
 use crate::Table;
 use http_server::Rejection;
+use security::acl::Groups;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -17,13 +18,23 @@ pub trait Host: Send + Sync + 'static {
     /// there are credentials. The error is the message of the 401 response.
     fn authenticate(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, String>;
 
-    /// As [`Host::authenticate`], for a host that loads its users, keys or ACLs after the port has opened. The port calls this one.
+    /// As [`Host::authenticate`], for a host that loads its users, keys or ACLs after the port has opened.
     fn identify(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Caller, Rejection> {
         self.authenticate(credentials, peer).map_err(Rejection::Invalid)
     }
 
+    /// As [`Host::identify`], with the caller's groups. The port calls this one.
+    fn identify_requester(&self, credentials: Credentials<'_>, peer: IpAddr) -> Result<Requester, Rejection> {
+        self.identify(credentials, peer).map(Requester::from)
+    }
+
     /// Whether the ACLs allow this. It runs for each subject of a list, and must not block.
     fn allows(&self, caller: &Caller, permission: Permission<'_>) -> bool;
+
+    /// As [`Host::allows`], with the ACLs of the caller's groups. The registry calls this one.
+    fn allows_requester(&self, requester: &Requester, permission: Permission<'_>) -> bool {
+        self.allows(&requester.caller, permission)
+    }
 
     /// The id of the Kafka cluster, once the node knows it. It must not block.
     fn cluster_id(&self) -> Option<String> {
@@ -74,6 +85,29 @@ pub struct Caller {
     pub principal: String,
     /// The address that ACLs match.
     pub peer: IpAddr,
+}
+
+/// A caller and the groups in its OAuth token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Requester {
+    /// Its principal and address.
+    pub caller: Caller,
+    /// The groups whose ACLs apply too.
+    pub groups: Groups,
+}
+
+impl Requester {
+    /// A member of `groups`.
+    pub fn new(caller: Caller, groups: Groups) -> Requester {
+        Requester { caller, groups }
+    }
+}
+
+impl From<Caller> for Requester {
+    fn from(caller: Caller) -> Requester {
+        Requester::new(caller, Groups::default())
+    }
 }
 
 /// An operation on a resource of Kafka's ACLs.

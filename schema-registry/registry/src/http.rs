@@ -6,7 +6,7 @@
 use crate::error::{Code, Result};
 use crate::limits::{BODY_BYTES_MAX, INLINE_BODY_BYTES_MAX};
 use crate::request::Request;
-use crate::{ANONYMOUS, Caller, Credentials, Registry, lock};
+use crate::{ANONYMOUS, Credentials, Registry, Requester, lock};
 use http_server::{CHUNK_BYTES, Handler, Limits, Listener, Method, Rejection, Response, Server};
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -59,32 +59,32 @@ impl Registry {
         server.run()
     }
 
-    fn admit(&self, http: &http_server::Request) -> Result<(Caller, Request)> {
+    fn admit(&self, http: &http_server::Request) -> Result<(Requester, Request)> {
         // A web page can make its visitor's browser post to a loopback port. No registry client sends this header.
         if !http.is_reading() && http.header("origin").is_some() {
             return Err(Code::Forbidden.with("The registry does not accept changes from web pages."));
         }
         let credentials = Credentials { authorization: http.header("authorization"), certificates: &http.certificates };
-        let caller = self.store.host.identify(credentials, http.peer);
+        let requester = self.store.host.identify_requester(credentials, http.peer);
         match credentials.authorization {
-            Some(header) if caller.is_ok() => self.verified.insert(header),
+            Some(header) if requester.is_ok() => self.verified.insert(header),
             Some(header) => self.verified.remove(header),
             None => {}
         }
-        let caller = caller.map_err(|rejection| match rejection {
+        let requester = requester.map_err(|rejection| match rejection {
             Rejection::Invalid(why) => Code::Unauthenticated.with(why),
             Rejection::NotLoaded(why) => Code::NotLoaded.with(format!("Try again, or use another node: {why}.")),
         })?;
 
         // A page can also point its own domain at the loopback address, and then read the responses.
-        if caller.principal == ANONYMOUS && http.local.ip().is_loopback() && http.is_for_public_name() {
+        if requester.caller.principal == ANONYMOUS && http.local.ip().is_loopback() && http.is_for_public_name() {
             return Err(
                 Code::Forbidden.with("Without authentication, address this registry as localhost or 127.0.0.1.")
             );
         }
 
         let method = if http.is_reading() { "GET" } else { http.method.as_str() };
-        Ok((caller, Request::parse(method, &format!("{}?{}", http.path, http.query), &http.body)?))
+        Ok((requester, Request::parse(method, &format!("{}?{}", http.path, http.query), &http.body)?))
     }
 
     fn response(&self, result: Result<String>) -> Response {
@@ -107,10 +107,11 @@ impl Handler for Registry {
         if !(is_anonymous && (is_by_id || is_by_text) && http.body.len() <= INLINE_BODY_BYTES_MAX) {
             return None;
         }
-        let (caller, request) =
+        let (requester, request) =
             self.admit(http).ok().filter(|(_, it)| it.query.text("format") != Some("serialized"))?;
         let body = self.store.peek(|state| {
-            self.known_schema_inline(state, &caller, &request).or_else(|| self.known_version(state, &caller, &request))
+            self.known_schema_inline(state, &requester, &request)
+                .or_else(|| self.known_version(state, &requester, &request))
         })?;
         // A large response needs a handler's thread, which bounds the memory of those that are not read.
         (body.len() <= CHUNK_BYTES).then(|| self.response(Ok(body)))
@@ -127,7 +128,7 @@ impl Handler for Registry {
     }
 
     fn respond(&self, http: &http_server::Request) -> Response {
-        self.response(self.admit(http).and_then(|(caller, request)| self.execute(&caller, &request)))
+        self.response(self.admit(http).and_then(|(requester, request)| self.execute(&requester, &request)))
     }
 
     fn body_too_large(&self) -> Response {

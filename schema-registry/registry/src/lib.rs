@@ -39,7 +39,7 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use self::host::{ANONYMOUS, Caller, Credentials, Host, Permission, ReadOnly};
+pub use self::host::{ANONYMOUS, Caller, Credentials, Host, Permission, ReadOnly, Requester};
 pub use self::http::CONNECTIONS_MAX;
 pub use self::index::Index;
 pub use self::memory::MEMORY_SETTING;

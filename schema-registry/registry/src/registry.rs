@@ -11,7 +11,7 @@ use crate::state::State;
 use crate::store::Store;
 use crate::view::{Action, View};
 use crate::write::{self, Writer};
-use crate::{Caller, Counters, Host, Permission, Status, candidate, decide, lock, memory, read};
+use crate::{Caller, Counters, Host, Permission, Requester, Status, candidate, decide, lock, memory, read};
 use schemas::wire::SchemaId;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -63,13 +63,29 @@ impl Registry {
 
     /// The REST API in process. Returns the HTTP status and the body. It blocks, and needs a stack of `schemas::limits::STACK_BYTES`.
     pub fn call(&self, caller: &Caller, method: &str, path_and_query: &str, body: Option<&str>) -> (u16, String) {
+        self.call_as(&caller.clone().into(), method, path_and_query, body)
+    }
+
+    /// Like [`Registry::call`], for a caller with groups.
+    pub fn call_as(
+        &self,
+        requester: &Requester,
+        method: &str,
+        path_and_query: &str,
+        body: Option<&str>,
+    ) -> (u16, String) {
         let request = Request::parse(method, path_and_query, body.unwrap_or_default().as_bytes());
-        self.finish(request.and_then(|request| self.execute(caller, &request)))
+        self.finish(request.and_then(|request| self.execute(requester, &request)))
     }
 
     /// Whether the ACLs let `caller` read a subject of this name. It does not block.
     pub fn may_read(&self, caller: &Caller, subject: &str) -> bool {
-        self.store.host.allows(caller, Permission::DescribeTopic(crate::subject::topic(subject)))
+        self.may_read_as(&caller.clone().into(), subject)
+    }
+
+    /// Like [`Registry::may_read`], for a caller with groups.
+    pub fn may_read_as(&self, requester: &Requester, subject: &str) -> bool {
+        self.store.host.allows_requester(requester, Permission::DescribeTopic(crate::subject::topic(subject)))
     }
 
     /// Blocks until every acknowledged change is applied, and [published](Registry::subscribe). Concurrent callers share the work.
@@ -120,36 +136,37 @@ impl Registry {
         self.store.snapshot().state.bytes() + self.store.parser.cached_bytes()
     }
 
-    pub(crate) fn execute(&self, caller: &Caller, request: &Request) -> Result<String> {
+    pub(crate) fn execute(&self, requester: &Requester, request: &Request) -> Result<String> {
         let query = &request.query;
         match &request.route {
             Route::Constant(body) => Ok((*body).to_owned()),
             Route::ClusterId => read::cluster_id(self.store.host.cluster_id()),
             Route::Read(route @ Read::Lookup(name, content)) => {
-                let own =
-                    self.store.search(|state| self.with_view(state, caller, query, |view| read::respond(view, route)));
+                let own = self
+                    .store
+                    .search(|state| self.with_view(state, requester, query, |view| read::respond(view, route)));
                 own.or_else(|error| {
                     if !matches!(error.code, Code::SubjectNotFound | Code::SchemaNotFound | Code::Forbidden) {
                         return Err(error);
                     }
                     // The miss has caught up.
                     let replica = self.store.snapshot();
-                    let found = self.with_view(&replica.state, caller, query, |view| {
+                    let found = self.with_view(&replica.state, requester, query, |view| {
                         read::look_up_in_other_contexts(view, name, content)
                     });
                     found.unwrap_or(Err(error))
                 })
             }
             Route::Read(route) => {
-                if let Some(body) = self.known_schema(&self.store.snapshot().state, caller, request) {
+                if let Some(body) = self.known_schema(&self.store.snapshot().state, requester, request) {
                     return Ok(body);
                 }
                 let replica = self.store.catch_up().map_err(Error::store)?;
-                self.with_view(&replica.state, caller, query, |view| read::respond(view, route))
+                self.with_view(&replica.state, requester, query, |view| read::respond(view, route))
             }
             Route::Write(route) => {
                 let decide = |state: &State| {
-                    let decision = self.with_view(state, caller, query, |view| decide::decide(view, route))?;
+                    let decision = self.with_view(state, requester, query, |view| decide::decide(view, route))?;
                     if decision.records.first().is_some_and(|it| memory::needs_room(state, route, it)) {
                         memory::require_room(state, self.store.host.memory_bytes_max())?;
                     }
@@ -157,7 +174,7 @@ impl Registry {
                 };
                 let decision = self.writer.write(&self.store, &decide)?;
                 if !decision.records.is_empty() {
-                    tracing::info!(principal = ?caller.principal, peer = %caller.peer, "schema registry: {}", decision.summary);
+                    tracing::info!(principal = ?requester.caller.principal, peer = %requester.caller.peer, "schema registry: {}", decision.summary);
                     // Other nodes may still find a version that is now gone, until their leases have expired.
                     if !matches!(route, Write::Register(..)) {
                         std::thread::sleep(self.store.lease);
@@ -171,23 +188,28 @@ impl Registry {
     }
 
     /// The response to a lookup of an id that the state already has. It needs no broker.
-    pub(crate) fn known_schema(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
+    pub(crate) fn known_schema(&self, state: &State, requester: &Requester, request: &Request) -> Option<String> {
         let Route::Read(Read::Schema(id, shape)) = request.route else { return None };
-        self.with_view(state, caller, &request.query, |view| {
+        self.with_view(state, requester, &request.query, |view| {
             read::schema(view, id, &read::known_context(view, id)?, shape).ok()
         })
     }
 
     /// Like [`Registry::known_schema`], if that takes bounded work: few versions have the id, and none needs a search of its referrers.
-    pub(crate) fn known_schema_inline(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
+    pub(crate) fn known_schema_inline(
+        &self,
+        state: &State,
+        requester: &Requester,
+        request: &Request,
+    ) -> Option<String> {
         let holders = match request.route {
             Route::Read(Read::Schema(SchemaId::Id(id), _)) => state.with_id(id),
             Route::Read(Read::Schema(SchemaId::Guid(guid), _)) => state.with_guid(guid),
             _ => return None,
         };
         let is_bounded = holders.len() <= INLINE_HOLDERS_MAX
-            && holders.iter().all(|it| state.referrers(it).is_empty() || self.may_read(caller, &it.subject));
-        if is_bounded { self.known_schema(state, caller, request) } else { None }
+            && holders.iter().all(|it| state.referrers(it).is_empty() || self.may_read_as(requester, &it.subject));
+        if is_bounded { self.known_schema(state, requester, request) } else { None }
     }
 
     /// Whether an authorized caller gets its response without a catch-up, whatever the lease.
@@ -207,7 +229,7 @@ impl Registry {
     }
 
     /// The response to a lookup or a registration that repeats a subject's newest text. It needs no parse, but a leased state.
-    pub(crate) fn known_version(&self, state: &State, caller: &Caller, request: &Request) -> Option<String> {
+    pub(crate) fn known_version(&self, state: &State, requester: &Requester, request: &Request) -> Option<String> {
         let (action, name, content) = match &request.route {
             Route::Read(Read::Lookup(name, content)) => (Action::Read, name, content),
             Route::Write(Write::Register(name, Submission { content, id: None, version: None })) => {
@@ -215,7 +237,7 @@ impl Registry {
             }
             _ => return None,
         };
-        self.with_view(state, caller, &request.query, |view| {
+        self.with_view(state, requester, &request.query, |view| {
             let version = candidate::verbatim(view, &view.subject(action, name).ok()?, content)?;
             view.describe(version).ok().map(|it| it.to_string())
         })
@@ -233,8 +255,8 @@ impl Registry {
         (status, body)
     }
 
-    fn with_view<T>(&self, state: &State, caller: &Caller, query: &Query, run: impl FnOnce(&View<'_>) -> T) -> T {
-        let allows = |permission: Permission<'_>| self.store.host.allows(caller, permission);
+    fn with_view<T>(&self, state: &State, requester: &Requester, query: &Query, run: impl FnOnce(&View<'_>) -> T) -> T {
+        let allows = |permission: Permission<'_>| self.store.host.allows_requester(requester, permission);
         run(&View { state, parser: &self.store.parser, query, allows: &allows, visited: Visited::default() })
     }
 

@@ -34,6 +34,7 @@ use client::time::now_ms;
 use exposition::Exposition;
 use history::History;
 use http_server::Rejection;
+use security::acl::Groups;
 use security::sasl::Mechanism;
 use security::sasl::jwt::Claims;
 use std::net::IpAddr;
@@ -81,6 +82,15 @@ pub trait Node: Send + Sync {
     fn schema_registry(&self, _user: Option<&str>, _peer: IpAddr) -> Option<registry_client::Client> {
         None
     }
+    /// The same, for a member of `groups`. The console calls this one.
+    fn schema_registry_with_groups(
+        &self,
+        user: Option<&str>,
+        _groups: &Groups,
+        peer: IpAddr,
+    ) -> Option<registry_client::Client> {
+        self.schema_registry(user, peer)
+    }
     /// Why the console cannot change schemas, whatever the user's permissions.
     fn schema_registry_read_only(&self) -> Option<String> {
         None
@@ -111,9 +121,13 @@ pub trait Authenticator {
     fn verify_certificate(&self, chain: &[Vec<u8>]) -> Result<String, String>;
     /// The claims of a token, or why it is refused.
     fn verify_token(&self, token: &str) -> Result<Claims, String>;
-    /// The same, for a verifier that may not have the provider's keys yet. The console calls this one.
+    /// The same, for a verifier that may not have the provider's keys yet.
     fn identify_token(&self, token: &str) -> Result<Claims, Rejection> {
         self.verify_token(token).map_err(Rejection::Invalid)
+    }
+    /// The same, with the user's groups. The console calls this one.
+    fn identify_token_with_groups(&self, token: &str) -> Result<(Claims, Groups), Rejection> {
+        self.identify_token(token).map(|claims| (claims, Groups::default()))
     }
 }
 

@@ -2,7 +2,7 @@
 //! and with many ACLs it costs a sixth of a small request. Denials are not cached, because each goes to the audit log.
 
 use crate::Client;
-use crate::client::Identity;
+use crate::client::Principal;
 use protocol::ApiKey;
 use security::acl::Acls;
 use std::cell::RefCell;
@@ -18,8 +18,8 @@ pub(crate) struct AclCache(RefCell<(Arc<Acls>, Vec<Option<Grant>>, usize)>);
 
 #[derive(Debug)]
 struct Grant {
-    /// Compared by address. Holding it keeps the address from being reused.
-    identity: Option<Arc<Identity>>,
+    /// Compared by address, so another session's groups never count. Holding it keeps the address from being reused.
+    identity: Option<Arc<Principal>>,
     host: IpAddr,
     key: ApiKey,
     topic: Box<str>,
@@ -43,7 +43,7 @@ impl AclCache {
         }
 
         let host = client.peer.ip();
-        let address = |identity: &Option<Arc<Identity>>| identity.as_ref().map(Arc::as_ptr);
+        let address = |identity: &Option<Arc<Principal>>| identity.as_ref().map(Arc::as_ptr);
         let is_same = |it: &Grant| {
             (address(&it.identity), it.host, it.key, &*it.topic) == (address(&client.identity), host, key, topic)
         };

@@ -98,7 +98,8 @@ impl<'a> Access<'a> {
         let Some(authorizer) = self.authorizer().filter(|_| self.client.principal() != loopback::NODE_PRINCIPAL) else {
             return true;
         };
-        let verdict = match authorizer.decide(&self.image.clients().acls, self.requester(), operation, resource, name) {
+        let (acls, groups) = (&self.image.clients().acls, self.client.groups());
+        let verdict = match authorizer.decide_with_groups(acls, self.requester(), groups, operation, resource, name) {
             // Until the metadata is loaded, the absence of an ACL proves nothing.
             Verdict::DefaultAllow if self.image.end_offset() == 0 => Verdict::DefaultDeny,
             verdict => verdict,
@@ -120,7 +121,8 @@ impl<'a> Access<'a> {
     /// Whether there is a topic that the client may write to.
     pub(crate) fn may_write_any_topic(&self) -> bool {
         self.authorizer().is_none_or(|it| {
-            it.allows_on_any(&self.image.clients().acls, self.requester(), Operation::Write, Resource::Topic)
+            let (acls, groups) = (&self.image.clients().acls, self.client.groups());
+            it.allows_on_any_with_groups(acls, self.requester(), groups, Operation::Write, Resource::Topic)
         })
     }
 
@@ -242,6 +244,23 @@ impl<'a> Access<'a> {
         let is_hidden = is_requested && !self.may_on_cluster(Operation::Describe);
         if is_hidden { 0 } else { self.operations(is_requested, Resource::Cluster, CLUSTER) }
     }
+}
+
+/// Whether a controller that ignores the client's groups might allow a request that they rule out. Kafka and releases
+/// up to 0.4 ignore them. Apart from that, such a controller only misses what the groups allow.
+pub(crate) fn needs_group_support(image: &MetadataImage, client: &Client, key: ApiKey) -> bool {
+    if client.groups().is_empty() || is_named_super_user(image, client) {
+        return false;
+    }
+    // No request to a controller needs these.
+    let for_records = [Operation::Read, Operation::Write, Operation::IdempotentWrite];
+    key == ApiKey::CreateDelegationToken
+        || image.clients().acls.denials_of(client.groups()).any(|acl| !for_records.contains(&acl.operation))
+}
+
+/// Whether `super.users` has the client's own principal, so that its groups make no difference.
+pub(crate) fn is_named_super_user(image: &MetadataImage, client: &Client) -> bool {
+    image.settings().security.authorizer.as_ref().is_some_and(|it| it.super_users.contains(client.principal()))
 }
 
 /// An address as Java prints it.

@@ -1,7 +1,7 @@
 //! The loopback listener, by which the web console of a single node reaches its broker whatever the other listeners
 //! require. It accepts only connections that this process has announced.
 
-use super::Identity;
+use super::Principal;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -53,11 +53,8 @@ impl LoopbackListener {
     }
 
     /// The identity of the connection from `peer`, or `None` if it was not announced.
-    pub(crate) fn admit(&self, peer: SocketAddr) -> Option<Option<Arc<Identity>>> {
+    pub(crate) fn admit(&self, peer: SocketAddr) -> Option<Option<Arc<Principal>>> {
         let (user, _) = self.expected.lock().unwrap_or_else(PoisonError::into_inner).remove(&peer)?;
-        Some(
-            (user == LoopbackUser::Watcher)
-                .then(|| Arc::new(Identity { principal: NODE_PRINCIPAL.to_owned(), by_token: false })),
-        )
+        Some((user == LoopbackUser::Watcher).then(|| Arc::new(Principal::new(NODE_PRINCIPAL.to_owned()))))
     }
 }

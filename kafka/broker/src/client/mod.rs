@@ -7,18 +7,10 @@ pub mod loopback;
 #[doc(hidden)]
 pub use crate::compat::in_client::*;
 pub use heartbeat_hold::HeartbeatHold;
-use security::acl::ANONYMOUS;
+use security::acl::{ANONYMOUS, Groups};
+pub(crate) use security::internal::Principal;
 use std::net::SocketAddr;
 use std::sync::Arc;
-
-/// An authenticated identity.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Identity {
-    /// As `User:name`.
-    pub principal: String,
-    /// It has authenticated with a delegation token, and so may not create others.
-    pub by_token: bool,
-}
 
 /// The client of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,8 +23,8 @@ pub struct Client {
     pub(crate) is_on_controller_listener: bool,
     /// Whether the responses to its heartbeats may be delayed.
     pub(crate) heartbeat_hold: HeartbeatHold,
-    /// `None` for an anonymous client.
-    pub(crate) identity: Option<Arc<Identity>>,
+    /// `None` for an anonymous client. Re-authentication replaces it, and so invalidates what was cached for it.
+    pub(crate) identity: Option<Arc<Principal>>,
     /// The throttle time of its current request.
     pub(crate) throttle_ms: i32,
 }
@@ -58,11 +50,16 @@ impl Client {
     /// Adds the subject of a certificate that the transport has verified. `ssl.principal.mapping.rules` turn it into a
     /// principal when the connection is opened.
     pub fn with_subject(self, subject: Option<String>) -> Client {
-        Client { identity: subject.map(|principal| Arc::new(Identity { principal, by_token: false })), ..self }
+        Client { identity: subject.map(|principal| Arc::new(Principal::new(principal))), ..self }
     }
 
     /// The principal, as ACLs name it.
     pub(crate) fn principal(&self) -> &str {
-        self.identity.as_ref().map_or(ANONYMOUS, |identity| &identity.principal)
+        self.identity.as_ref().map_or(ANONYMOUS, |identity| &identity.name)
+    }
+
+    /// The groups in its OAuth token.
+    pub(crate) fn groups(&self) -> &Groups {
+        self.identity.as_ref().map_or(Groups::NONE, |identity| &identity.groups)
     }
 }

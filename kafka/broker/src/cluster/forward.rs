@@ -6,7 +6,8 @@
 //! log up to there.
 
 use super::NO_CONTROLLER;
-use crate::client::Identity;
+use crate::access::needs_group_support;
+use crate::client::Principal;
 use crate::cluster::lifecycle::has_unregistered_cordons;
 use crate::cluster::links::{Call, CallError, Channel, Outcome};
 use crate::controller::plan::{Layout, Rejection, auto_topic, internal_defaults};
@@ -25,6 +26,7 @@ use protocol::messages::{
 };
 use protocol::{ApiKey, ErrorCode, Reader, RequestHeader, ResponseHeader, VersionRange, Writer};
 use security::acl::ANONYMOUS;
+use security::internal::GroupSupport;
 use security::sasl::scram::Hash;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -37,8 +39,9 @@ const ADD_USERS_MS: u64 = 5_000;
 /// The header of this node's own CreateTopics requests. Every controller supports the version.
 pub(crate) const CREATE_TOPICS: InFlight = InFlight { key: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
 
-/// The version prefix of a serialized principal.
-pub(crate) const PRINCIPAL_VERSION: [u8; 2] = [0, 0];
+/// Why a request fails whose principal the controller cannot deserialize.
+const NO_GROUP_SUPPORT: &str = "The active controller does not support ACLs for groups, and this request depends on \
+                                the user's groups. Upgrade the controllers";
 
 type Context<'a> = super::context::Context<'a, ForwardCall>;
 /// A completed request: who sent it, and its response.
@@ -63,6 +66,16 @@ pub(crate) enum ForwardedFor<C> {
     StreamsTopics(String, Box<Client>),
     /// This node, for the initial SCRAM users that were given when it was formatted.
     FirstUsers,
+}
+
+impl<C> ForwardedFor<C> {
+    fn has_groups(&self) -> bool {
+        match self {
+            ForwardedFor::Client(request) | ForwardedFor::Topics(Some(request)) => !request.client.groups().is_empty(),
+            ForwardedFor::StreamsTopics(_, client) => !client.groups().is_empty(),
+            ForwardedFor::Topics(None) | ForwardedFor::FirstUsers => false,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -238,10 +251,15 @@ impl<C: Chunk> Forwards<C> {
             }
             forward.step = Step::Sent;
             let call = match &forward.originator {
-                ForwardedFor::Client(request) | ForwardedFor::Topics(Some(request)) => {
-                    enveloped(&forward.request, &request.client)
+                ForwardedFor::Client(request) => {
+                    enveloped(cx.image, &forward.request, request.header.key, &request.client)
                 }
-                ForwardedFor::StreamsTopics(_, client) => enveloped(&forward.request, client),
+                ForwardedFor::Topics(Some(request)) => {
+                    enveloped(cx.image, &forward.request, CREATE_TOPICS.key, &request.client)
+                }
+                ForwardedFor::StreamsTopics(_, client) => {
+                    enveloped(cx.image, &forward.request, CREATE_TOPICS.key, client)
+                }
                 ForwardedFor::Topics(None) => direct(&forward.request, CREATE_TOPICS),
                 ForwardedFor::FirstUsers => direct(&forward.request, ADD_USERS),
             };
@@ -274,6 +292,13 @@ impl<C: Chunk> Forwards<C> {
             Ok(EnvelopeResponse { error_code: 0, response_data: Some(response) }) => {
                 (forward.step, forward.describe_at_ms) = (Step::Responded(response.to_vec(), i64::MAX), Some(0));
                 forward.deadline_ms = cx.now.mono_ms + CONTROLLER_WAIT_MS;
+            }
+            Ok(EnvelopeResponse { error_code, .. })
+                if error_code == ErrorCode::PrincipalDeserializationFailure.code()
+                    && forward.originator.has_groups() =>
+            {
+                let denial = Rejection::new(ErrorCode::ClusterAuthorizationFailed, NO_GROUP_SUPPORT);
+                return self.end(forward.originator, Err(denial));
             }
             Ok(EnvelopeResponse { error_code, .. }) if error_code != ErrorCode::NotController.code() => {
                 let code = ErrorCode::try_from(error_code)
@@ -330,14 +355,17 @@ pub(crate) fn refused_topics(response: &[u8]) -> impl Iterator<Item = (String, R
 }
 
 /// Wraps a request in an Envelope, so that the controller authorizes it as `client`.
-fn enveloped(request: &[u8], client: &Client) -> Call {
+fn enveloped(image: &MetadataImage, request: &[u8], key: ApiKey, client: &Client) -> Call {
+    let support = if needs_group_support(image, client, key) { GroupSupport::Required } else { GroupSupport::Optional };
+    let anonymous = Principal::new(ANONYMOUS.to_owned());
+    let principal = client.identity.as_deref().unwrap_or(&anonymous).serialize(support);
     let host = match client.peer.ip().to_canonical() {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
     Call::of(EnvelopeRequest {
         request_data: request.to_vec().into(),
-        request_principal: Some(principal(client.identity.as_deref()).into()),
+        request_principal: Some(principal.into()),
         client_host_address: host.into(),
     })
 }
@@ -370,21 +398,4 @@ fn as_envelope<C: Chunk>(outcome: &Outcome<C>, request: InFlight) -> Result<Enve
     header.encode(&mut writer, request.key, request.version).map_err(|_| CallError::Broken)?;
     writer.put_encoded(outcome.read(|reader, _| reader.take(reader.remaining()))?);
     Ok(EnvelopeResponse { error_code, response_data: writer.into_bytes().ok().map(Into::into) })
-}
-
-/// Serializes Kafka's `DefaultPrincipalData`: version, type, name, whether a token authenticated it, and no tags.
-pub(crate) fn principal(identity: Option<&Identity>) -> Vec<u8> {
-    let (kind, name) = identity.map_or(ANONYMOUS, |it| &it.principal).split_once(':').unwrap_or_default();
-    let mut bytes = PRINCIPAL_VERSION.to_vec();
-    for text in [kind, name] {
-        let mut len = text.len() + 1;
-        while len >= 0x80 {
-            bytes.push(len as u8 | 0x80);
-            len >>= 7;
-        }
-        bytes.push(len as u8);
-        bytes.extend(text.as_bytes());
-    }
-    bytes.extend([u8::from(identity.is_some_and(|it| it.by_token)), 0]);
-    bytes
 }

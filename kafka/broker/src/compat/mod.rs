@@ -87,6 +87,15 @@ pub(crate) mod in_root {
 pub(crate) mod in_client {
     pub use crate::client::heartbeat_hold::HeartbeatHold as HeartbeatWait;
 
+    /// An authenticated identity. The broker no longer uses this type.
+    #[derive(Debug, PartialEq, Eq)]
+    pub struct Identity {
+        /// As `User:name`.
+        pub principal: String,
+        /// It has authenticated with a delegation token.
+        pub by_token: bool,
+    }
+
     #[deprecated(note = "use `broker::client::heartbeat_hold`")]
     pub mod heartbeat_wait {
         pub use crate::client::heartbeat_hold::{HeartbeatHold as HeartbeatWait, HoldEndReason as Ending};

@@ -19,7 +19,7 @@ pub(crate) use fair::FairQueue;
 pub(crate) use partition::{FetchOutcome, FetchPosition, IdlePartition, TopicPartition, TopicRef};
 pub(crate) use session::Session;
 
-use super::client::Identity;
+use super::client::Principal;
 use crate::connections::sender::FetchSender;
 use crate::io::ShardId;
 use crate::limits::{PRIVILEGED_SESSIONS_DIVISOR, PRIVILEGED_SESSIONS_PER_REPLICA, SESSION_PARTITION_BYTES};
@@ -42,7 +42,7 @@ pub(crate) const FINAL_EPOCH: i32 = -1;
 /// The properties of a request that affect the result for all partitions. They may differ between the requests of one session.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Requester {
-    pub(crate) identity: Option<Arc<Identity>>,
+    pub(crate) identity: Option<Arc<Principal>>,
     pub(crate) host: IpAddr,
     pub(crate) sender: FetchSender,
     pub(crate) uses_topic_ids: bool,

@@ -13,7 +13,7 @@ use super::connections::{Context, connection_context};
 use super::host::{Control, Effect};
 use super::scram_users::KnownUsers;
 use crate::connections::auth::{Authentication, SaslState};
-use crate::connections::client::Identity;
+use crate::connections::client::Principal;
 use crate::connections::{Conn, ConnTimer, Connections};
 use crate::io::ReplyPart;
 use crate::limits::{GUESS_DELAY_MS, LOGIN_MS};
@@ -73,20 +73,13 @@ impl Connections {
                 self.timers.insert((cx.now.mono_ms + LOGIN_MS, conn), timeout);
                 cx.control(conn, Control::FrameBytesMax(Some(settings.security.login_bytes_max)));
             }
-            (Some(it), Some(subject)) if it.certificates != Certificates::None => {
-                match it.rules.apply(&subject.principal) {
-                    Some(user) => {
-                        client.identity =
-                            Some(Arc::new(Identity { principal: format!("User:{user}"), by_token: false }))
-                    }
-                    None => {
-                        refusal = Some(format!(
-                            "none of ssl.principal.mapping.rules applies to {}",
-                            printable(&subject.principal)
-                        ))
-                    }
+            (Some(it), Some(subject)) if it.certificates != Certificates::None => match it.rules.apply(&subject.name) {
+                Some(user) => client.identity = Some(Arc::new(Principal::new(format!("User:{user}")))),
+                None => {
+                    refusal =
+                        Some(format!("none of ssl.principal.mapping.rules applies to {}", printable(&subject.name)))
                 }
-            }
+            },
             (Some(_), _) => {}
         }
 
@@ -167,17 +160,18 @@ impl Connections {
                 (response.error_message, refusal) =
                     (Some(told.unwrap_or_else(general).into()), Some(format!("{mechanism}: {why}")));
             }
-            Step::Proven(message, Proven { name, expires_ms, by_token }) => {
+            Step::Proven(last_message, Proven { name, expires_ms, by_token }) => {
+                let groups = offer.groups_of_proven(message);
                 // A lifetime of 0 would mean that the session never expires.
                 let remaining_ms = expires_ms.map(|ms| ms.saturating_sub(cx.now.wall_ms).max(1).unsigned_abs());
                 let lifetime_ms = remaining_ms.into_iter().chain(offer.reauth_ms).min();
                 (auth.state, auth.session_expiry_ms) =
                     (SaslState::Complete, lifetime_ms.map(|ms| cx.now.mono_ms.saturating_add(ms)));
                 (response.auth_bytes, response.session_lifetime_ms) =
-                    (message.into(), lifetime_ms.map_or(0, u64::cast_signed));
+                    (last_message.into(), lifetime_ms.map_or(0, u64::cast_signed));
                 cx.counters.logins += 1;
                 tracing::debug!(peer = %client.peer, "User:{} authenticated", printable(&name));
-                client.identity = Some(Arc::new(Identity { principal: format!("User:{name}"), by_token }));
+                client.identity = Some(Arc::new(Principal { name: format!("User:{name}"), by_token, groups }));
                 if let Some(ms) = auth.deadline_ms.take() {
                     self.timers.remove(&(ms, conn));
                     cx.control(conn, Control::FrameBytesMax(None));

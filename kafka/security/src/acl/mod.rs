@@ -1,12 +1,16 @@
-//! ACLs, and an authorizer that decides as Kafka's `StandardAuthorizer` does.
+//! ACLs, and an authorizer that decides as Kafka's `StandardAuthorizer` does. Unlike that, it also matches a user's
+//! [`Groups`].
 
+mod groups;
 #[cfg(test)]
 mod oracle;
+pub(crate) mod principal;
 mod subnet;
 mod words;
 
 #[doc(hidden)]
 pub use crate::compat::in_acl::*;
+pub use groups::{GROUP_PREFIX, Groups};
 pub use subnet::Subnet;
 pub use words::{Operation, Pattern, Permission, Resource};
 
@@ -188,6 +192,12 @@ impl Acls {
         self.by_id.get(&id).map(|acl| &**acl)
     }
 
+    /// The DENY ACLs that apply to the members of `groups`.
+    pub fn denials_of<'a>(&'a self, groups: &'a Groups) -> impl Iterator<Item = &'a Acl> {
+        let all = self.iter().map(|(_, acl)| acl).take_while(|_| !groups.is_empty());
+        all.filter(|acl| acl.permission == Permission::Deny && groups.matches(&acl.principal))
+    }
+
     /// Adds an ACL, replacing any with the same id.
     pub fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);
@@ -239,7 +249,22 @@ impl Authorizer {
         resource: Resource,
         name: &str,
     ) -> Verdict<'a> {
-        if self.super_users.contains(requester.principal) {
+        self.decide_with_groups(acls, requester, Groups::NONE, operation, resource, name)
+    }
+
+    /// Like [`Authorizer::decide`], for a member of `groups`. Their ACLs and entries in `super.users` count as the
+    /// user's own.
+    pub fn decide_with_groups<'a>(
+        &self,
+        acls: &'a Acls,
+        requester: Requester<'_>,
+        groups: &Groups,
+        operation: Operation,
+        resource: Resource,
+        name: &str,
+    ) -> Verdict<'a> {
+        let is_in_super_group = || !groups.is_empty() && self.super_users.iter().any(|it| groups.contains(it));
+        if self.super_users.contains(requester.principal) || is_in_super_group() {
             return Verdict::SuperUser;
         }
         let mut verdict = if self.allows_without_rule { Verdict::DefaultAllow } else { Verdict::DefaultDeny };
@@ -247,9 +272,8 @@ impl Authorizer {
             if verdict == Verdict::DefaultAllow {
                 verdict = Verdict::DefaultDeny;
             }
-            for acl in
-                [requester.principal, EVERYBODY].into_iter().filter_map(|principal| rules.get(principal)).flatten()
-            {
+            let principals = [requester.principal, EVERYBODY].into_iter().chain(groups.matching());
+            for acl in principals.filter_map(|principal| rules.get(principal)).flatten() {
                 if acl.matches_operation(operation) && acl.matches_host(requester.host) {
                     verdict = Verdict::Rule(acl);
                     if !verdict.allows() {
@@ -269,13 +293,25 @@ impl Authorizer {
         operation: Operation,
         resource: Resource,
     ) -> bool {
+        self.allows_on_any_with_groups(acls, requester, Groups::NONE, operation, resource)
+    }
+
+    /// Like [`Authorizer::allows_on_any`], for a member of `groups`.
+    pub fn allows_on_any_with_groups(
+        &self,
+        acls: &Acls,
+        requester: Requester<'_>,
+        groups: &Groups,
+        operation: Operation,
+        resource: Resource,
+    ) -> bool {
         // Kafka authorizes this literal name first, which covers super users and the default.
-        if self.decide(acls, requester, operation, resource, "hardcode").allows() {
+        if self.decide_with_groups(acls, requester, groups, operation, resource, "hardcode").allows() {
             return true;
         }
         let applies = |acl: &&Acl| {
             acl.resource == resource
-                && [requester.principal, EVERYBODY].contains(&&*acl.principal)
+                && ([requester.principal, EVERYBODY].contains(&&*acl.principal) || groups.matches(&acl.principal))
                 && [Operation::All, operation].contains(&acl.operation)
                 && acl.matches_host(requester.host)
         };
@@ -298,6 +334,49 @@ mod tests {
     fn rule(permission: Permission, pattern: Pattern, name: &str, principal: &str) -> Acl {
         let (name, principal, host) = (name.to_owned(), principal.to_owned(), WILDCARD.to_owned());
         Acl { resource: Resource::Topic, name, pattern, principal, host, operation: Operation::Read, permission }
+    }
+
+    /// Whether `User:a` in these groups may read the topic `t`, and any topic.
+    fn may_read(super_user: &str, rules: &[(Permission, &str)], groups: &[&str]) -> [bool; 2] {
+        let authorizer = Authorizer { super_users: [super_user.to_owned()].into(), allows_without_rule: false };
+        let mut acls = Acls::default();
+        for (id, (permission, principal)) in (1..).zip(rules) {
+            acls.insert(Uuid([id; 16]), rule(*permission, Pattern::Literal, "t", principal));
+        }
+        let requester = Requester { principal: "User:a", host: [127, 0, 0, 1].into() };
+        let groups = Groups::new(groups.iter().copied()).unwrap();
+        [
+            authorizer.decide_with_groups(&acls, requester, &groups, Operation::Read, Resource::Topic, "t").allows(),
+            authorizer.allows_on_any_with_groups(&acls, requester, &groups, Operation::Read, Resource::Topic),
+        ]
+    }
+
+    #[test]
+    fn a_groups_acls_apply_to_its_members_and_any_denial_wins() {
+        use Permission::{Allow, Deny};
+        for (rules, groups, expected) in [
+            (&[(Allow, "Group:x")][..], &["w", "x"][..], true),
+            (&[(Allow, "Group:x")], &["X", "xx"], false),
+            (&[(Allow, "Group:a")], &[], false),
+            (&[(Allow, "User:x")], &["x", "User:x"], false),
+            (&[(Allow, "User:a"), (Deny, "Group:x")], &["x"], false),
+            (&[(Allow, "User:a"), (Deny, "Group:x")], &[], true),
+            (&[(Allow, "Group:x"), (Deny, "User:a")], &["x"], false),
+            (&[(Allow, "Group:x"), (Deny, "Group:y")], &["x", "y"], false),
+            (&[(Allow, "Group:*")], &["x"], true),
+            (&[(Allow, "Group:*")], &[], false),
+            (&[(Allow, "User:a"), (Deny, "Group:*")], &["x"], false),
+        ] {
+            assert_eq!(may_read("User:admin", rules, groups), [expected; 2], "{rules:?} for {groups:?}");
+        }
+    }
+
+    #[test]
+    fn a_group_can_be_a_super_user() {
+        let denied = [(Permission::Deny, "User:a")];
+        assert_eq!(may_read("Group:ops", &denied, &["ops"]), [true; 2]);
+        assert_eq!(may_read("User:ops", &denied, &["ops"]), [false; 2]);
+        assert_eq!(may_read("Group:*", &denied, &["ops"]), [false; 2]);
     }
 
     #[test]

@@ -6,6 +6,8 @@ use super::jaas::{self, Options};
 use super::proxy::Proxy;
 use super::scram::{Challenge, First, Hash, ITERATIONS, Salted, WORD_LEN};
 use super::{Mechanism, SPOKEN};
+use crate::acl::Groups;
+use crate::acl::principal::Principal;
 use crate::settings::{Keys, SettingError};
 use crate::{Secret, is_same, printable};
 use protocol::client::{Api, InFlight};
@@ -53,7 +55,18 @@ impl Credentials {
     /// A node's `own` credentials, if it needs any, after which the connection has the permissions of `user` at `host`. Only a
     /// [`Stream`](crate::client::Stream) can log in with these.
     pub fn on_behalf_of(own: Option<Arc<Credentials>>, user: &str, host: IpAddr) -> Credentials {
-        Credentials(Proof::Proxy(Proxy { own, user: user.to_owned(), host }))
+        Credentials::on_behalf_of_member(own, user, Groups::NONE, host)
+    }
+
+    /// Like [`Credentials::on_behalf_of`], for a member of `groups`.
+    pub fn on_behalf_of_member(
+        own: Option<Arc<Credentials>>,
+        user: &str,
+        groups: &Groups,
+        host: IpAddr,
+    ) -> Credentials {
+        let user = Principal { name: format!("User:{user}"), by_token: false, groups: groups.clone() };
+        Credentials(Proof::Proxy(Proxy { own, user, host }))
     }
 
     pub(crate) fn proxy(&self) -> Option<&Proxy> {

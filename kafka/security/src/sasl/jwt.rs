@@ -8,6 +8,8 @@
 //!
 //! A token with a duplicate header or claim name is rejected.
 
+use super::groups_claim;
+use crate::acl::Groups;
 use crate::http::{Endpoint, TlsConnector};
 use crate::settings::{Keys, SettingError};
 use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
@@ -65,6 +67,8 @@ pub struct Validator {
     issuer: Option<String>,
     skew_ms: i64,
     subject_claim: String,
+    /// The claim that names the user's groups. Without it, no user has any.
+    groups_claim: Option<String>,
 }
 
 /// What is known about a key that is not among the fetched ones.
@@ -132,6 +136,7 @@ impl Validator {
             issuer: keys.get(ISSUER).map(str::to_owned),
             skew_ms: i64::from(keys.number("sasl.oauthbearer.clock.skew.seconds", 30_i32)?) * 1_000,
             subject_claim: keys.get("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
+            groups_claim: keys.get(groups_claim::KEY).map(str::to_owned),
         })
     }
 
@@ -180,6 +185,11 @@ impl Validator {
 
     /// Returns the claims of `token` if it is valid at `now_ms` since the epoch.
     pub fn validate(&self, token: &str, now_ms: i64) -> Result<Claims, Invalid> {
+        self.validate_with_groups(token, now_ms).map(|(claims, _)| claims)
+    }
+
+    /// Like [`Validator::validate`], and also returns the user's groups.
+    pub fn validate_with_groups(&self, token: &str, now_ms: i64) -> Result<(Claims, Groups), Invalid> {
         let parts = || {
             let (signed, signature) = token.rsplit_once('.')?;
             (signed.matches('.').count() == 1).then_some((signed, decode(signature)?, part(token, 0)?))
@@ -225,7 +235,23 @@ impl Validator {
         // Java's `trim`. Rust's also removes Unicode spaces, which would give another user the principal `admin`.
         let subject = claims[&self.subject_claim].as_str().map(|name| name.trim_matches(|it| it <= ' '));
         let subject = subject.filter(|name| !name.is_empty());
-        Ok(Claims { subject: subject.ok_or(Invalid::Token("it names no subject"))?.to_owned(), expires_ms })
+        let subject = subject.ok_or(Invalid::Token("it names no subject"))?.to_owned();
+        Ok((Claims { subject, expires_ms }, self.groups_in(&claims)?))
+    }
+
+    /// Whether it reads groups from tokens.
+    pub fn reads_groups(&self) -> bool {
+        self.groups_claim.is_some()
+    }
+
+    /// The groups of a token that has just been validated. It verifies nothing.
+    pub(super) fn groups_of_valid(&self, token: &str) -> Option<Groups> {
+        self.groups_in(&part(token, 1)?).ok()
+    }
+
+    fn groups_in(&self, claims: &Value) -> Result<Groups, Invalid> {
+        let Some(name) = &self.groups_claim else { return Ok(Groups::default()) };
+        groups_claim::read(claims, name).map_err(Invalid::Token)
     }
 
     /// Requests an early fetch for the key that a token's header names.
@@ -467,6 +493,10 @@ mod tests {
 
     /// The subject of a token with this header and these further claims, ten seconds after it has expired.
     fn subject_with(settings: &[(&str, &str)], header: &str, claims: &str) -> Option<String> {
+        validated_with(settings, header, claims).map(|(claims, _)| claims.subject)
+    }
+
+    fn validated_with(settings: &[(&str, &str)], header: &str, claims: &str) -> Option<(Claims, Groups)> {
         let (validator, key) = (validator_with(settings), Ed25519KeyPair::generate().unwrap());
         let set = json!({ "keys": [{ "kty": "OKP", "x": URL_SAFE_NO_PAD.encode(key.public_key()) }] });
         validator.take_keys(set.to_string().as_bytes()).unwrap();
@@ -474,7 +504,17 @@ mod tests {
         let claims = format!(r#"{{"sub":"alice","iat":0,"exp":1,{claims}}}"#);
         let signed = [header, &claims].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
         let token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode(key.sign(signed.as_bytes())));
-        validator.validate(&token, 11_000).ok().map(|it| it.subject)
+        validator.validate_with_groups(&token, 11_000).ok()
+    }
+
+    #[test]
+    fn groups_are_read_only_if_their_claim_is_configured() {
+        let groups = |claim, claims| validated_with(&[(groups_claim::KEY, claim)], HEADER, claims).map(|it| it.1);
+        assert_eq!(groups("groups", r#""groups":["ops"]"#), Groups::new(["ops"]));
+        assert_eq!(groups("groups", r#""groups":[7]"#), None);
+        for claims in [r#""groups":["ops"]"#, r#""groups":[7]"#] {
+            assert_eq!(groups("", claims), Some(Groups::default()));
+        }
     }
 
     #[test]

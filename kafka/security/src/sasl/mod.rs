@@ -8,6 +8,7 @@ pub mod scram;
 pub mod server;
 
 mod bearer;
+mod groups_claim;
 
 use scram::Hash;
 

@@ -4,6 +4,7 @@
 //! connection, so the user never gets the node's permissions.
 
 use super::client::Credentials;
+use crate::acl::principal::{GroupSupport, Principal};
 use protocol::client::InFlight;
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use protocol::{ApiKey, Reader};
@@ -17,25 +18,15 @@ const ENVELOPE: InFlight = InFlight { key: ApiKey::Envelope, version: 0, correla
 pub(crate) struct Proxy {
     /// The node's own SASL credentials, if the listener needs them.
     pub(crate) own: Option<Arc<Credentials>>,
-    pub(super) user: String,
+    pub(super) user: Principal,
     pub(super) host: IpAddr,
 }
 
 impl Proxy {
     /// The request, with its length.
     pub(crate) fn frame(&self) -> Result<Vec<u8>, String> {
-        // Kafka's DefaultPrincipalData: version 0, two compact strings, no delegation token, no tags.
-        let mut principal = vec![0, 0];
-        for text in ["User", self.user.as_str()] {
-            let mut len = text.len() + 1;
-            while len >= 0x80 {
-                principal.push(len as u8 | 0x80);
-                len >>= 7;
-            }
-            principal.push(len as u8);
-            principal.extend(text.as_bytes());
-        }
-        principal.extend([0, 0]);
+        // A broker that ignored the groups would also ignore their DENY ACLs.
+        let principal = self.user.serialize(GroupSupport::Required);
 
         let host = match self.host.to_canonical() {
             IpAddr::V4(ip) => ip.octets().to_vec(),

@@ -4,6 +4,7 @@ use super::jaas::{self, Options};
 use super::jwt::{Invalid, Validator};
 use super::scram::{self, Challenge, Credential, First, Hash};
 use super::{Mechanism, SPOKEN};
+use crate::acl::Groups;
 use crate::settings::{Keys, SettingError};
 use crate::{Secret, is_same, printable};
 use std::sync::Arc;
@@ -140,6 +141,21 @@ impl Offer {
         Ok(offers)
     }
 
+    /// The groups of the user whom `message` has just [proven](Step::Proven). Only an OAuth token has any.
+    ///
+    /// # Panics
+    /// If [`Exchange::step`] has not accepted the message.
+    #[expect(clippy::expect_used, reason = "validating the token has read the same groups")]
+    pub fn groups_of_proven(&self, message: &[u8]) -> Groups {
+        match &self.check {
+            Check::Bearer(validator) if validator.reads_groups() => {
+                let parts = str::from_utf8(message).ok().and_then(bearer_parts);
+                parts.and_then(|(_, token)| validator.groups_of_valid(token)).expect("the token is valid")
+            }
+            _ => Groups::default(),
+        }
+    }
+
     /// The SASL mechanism of this offer.
     pub fn mechanism(&self) -> Mechanism {
         match self.check {
@@ -227,15 +243,18 @@ fn plain(message: &str, passwords: &Options) -> Step {
     refused(Some(&told), &told)
 }
 
-/// Validates `n,[a=user],^Aauth=Bearer TOKEN^A[key=value^A]…^A`. Extensions are ignored.
+/// The authorization id and the token in `n,[a=user],^Aauth=Bearer TOKEN^A[key=value^A]…^A`. Extensions are ignored.
+fn bearer_parts(message: &str) -> Option<(Option<String>, &str)> {
+    let (acts_as, pairs) = message.strip_prefix("n,")?.split_once(",\x01")?;
+    let (scheme, token) = pairs.split('\x01').find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
+    let acts_as = if acts_as.is_empty() { None } else { Some(scram::unescape(acts_as.strip_prefix("a=")?)?) };
+    scheme.eq_ignore_ascii_case("bearer").then_some((acts_as, token.trim()))
+}
+
 fn bearer(message: &str, validator: &Validator, now_ms: i64) -> Step {
-    let parts = || {
-        let (acts_as, pairs) = message.strip_prefix("n,")?.split_once(",\x01")?;
-        let (scheme, token) = pairs.split('\x01').find_map(|pair| pair.strip_prefix("auth="))?.split_once(' ')?;
-        let acts_as = if acts_as.is_empty() { None } else { Some(scram::unescape(acts_as.strip_prefix("a=")?)?) };
-        scheme.eq_ignore_ascii_case("bearer").then_some((acts_as, token.trim()))
+    let Some((acts_as, token)) = bearer_parts(message) else {
+        return refused(None, "its message is not valid OAUTHBEARER");
     };
-    let Some((acts_as, token)) = parts() else { return refused(None, "its message is not valid OAUTHBEARER") };
     match validator.validate(token, now_ms) {
         Ok(claims) if acts_as.is_some_and(|other| other != claims.subject) => {
             refused(Some(OTHER_USER), "its authorization id differs from its user name")

@@ -155,7 +155,7 @@ fn a_request_checks_each_referrer_once() {
 #[test]
 fn the_thread_of_the_port_searches_no_referrers() {
     let node = shop();
-    let caller = Caller { principal: "orders".to_owned(), peer: [127, 0, 0, 1].into() };
+    let caller = Caller { principal: "orders".to_owned(), peer: [127, 0, 0, 1].into() }.into();
     for (path, is_inline) in [("/schemas/ids/4", true), ("/schemas/ids/1", false)] {
         let (replica, request) = (node.store.snapshot(), Request::parse("GET", path, b"").unwrap());
         assert!(node.known_schema(&replica.state, &caller, &request).is_some(), "{path}");

@@ -263,7 +263,7 @@ fn a_verbatim_match_is_what_the_full_lookup_returns() {
     ] {
         let (caller, body) = (Caller { principal: user.to_owned(), peer: [127, 0, 0, 1].into() }, body.to_string());
         let request = Request::parse("POST", path, body.as_bytes()).unwrap();
-        let quick = node.known_version(&node.store.snapshot().state, &caller, &request);
+        let quick = node.known_version(&node.store.snapshot().state, &caller.clone().into(), &request);
         assert_eq!(quick, is_hit.then(|| node.call(&caller, "POST", path, Some(&body)).1), "{path} {body}");
     }
 }

@@ -10,7 +10,7 @@ use crate::table::Table;
 use clap::{Args, Subcommand};
 use client::admin::acls::{self, ALL};
 use client::admin::configs::resource;
-use security::acl::{Acl, Filter, Operation, Pattern, Permission, Resource, Subnet};
+use security::acl::{Acl, Filter, GROUP_PREFIX, Operation, Pattern, Permission, Resource, Subnet};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -50,7 +50,7 @@ enum Action {
 struct RuleArgs {
     #[command(flatten)]
     brokers: ClusterArgs,
-    /// A name, User:NAME, or '*' for all users.
+    /// A name, User:NAME, Group:NAME, or '*' for all users.
     #[arg(value_parser = principal)]
     user: String,
     /// producer, consumer, all, or some of read, write, create, delete, alter, describe, describe-configs, alter-configs, …
@@ -74,9 +74,11 @@ fn host(text: &str) -> Result<String, String> {
 }
 
 fn principal(text: &str) -> Result<String, std::convert::Infallible> {
-    let name =
-        text.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("user")).map_or(text, |(_, name)| name);
-    Ok(format!("User:{name}"))
+    Ok(match text.split_once(':') {
+        Some((kind, name)) if kind.eq_ignore_ascii_case("group") => format!("{GROUP_PREFIX}{name}"),
+        Some((kind, name)) if kind.eq_ignore_ascii_case("user") => format!("User:{name}"),
+        _ => format!("User:{text}"),
+    })
 }
 
 /// Does what was asked.

@@ -35,7 +35,7 @@ use crate::http::{File, JSON, Request, Response};
 use client::exit::Exit;
 use client::failure::Failure;
 use client::{Client, Settings};
-use security::acl::Operation;
+use security::acl::{Groups, Operation};
 use serde_json::{Value, json};
 use sessions::Logins;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -71,6 +71,8 @@ const FILES: &[(&str, &str, &str)] = files! {
 struct Caller {
     /// The authenticated user; `None` if the console has no authentication.
     user: Option<String>,
+    /// The groups in their OAuth token.
+    groups: Groups,
     may_change: bool,
     /// The node connects on their behalf.
     is_proxied: bool,
@@ -83,7 +85,7 @@ impl Caller {
     }
 
     fn registry(&self, console: &Console, request: &Request) -> Option<registry_client::Client> {
-        console.node.schema_registry(self.user.as_deref(), request.peer)
+        console.node.schema_registry_with_groups(self.user.as_deref(), &self.groups, request.peer)
     }
 
     /// Requires a permission on the cluster. This protects data that the node serves itself, which no broker would
@@ -185,7 +187,7 @@ fn authenticate_and_route(console: &Arc<Console>, request: &Request) -> Result<R
         // On the user's own connection the brokers would apply host-specific ACLs to this node's address. So that
         // connection only verifies that the password is still valid.
         caller.connect()?;
-        caller.settings = logins.on_behalf_of(user, request.peer);
+        caller.settings = logins.on_behalf_of(user, &caller.groups, request.peer);
     }
     let response = match name.strip_prefix("api/") {
         Some("messages") if request.is_reading() => messages::search(console, &caller, request),

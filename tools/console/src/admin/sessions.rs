@@ -5,7 +5,7 @@
 //!
 //! - A password is checked at the listener's advertised address, so the node must be able to reach it.
 //! - For a certificate, a token, or a remote user with a host-specific ACL, the node sends an empty Envelope with the
-//!   user's principal and the browser's address to the inter-broker listener. Brokers accept it only from a member of
+//!   user's principal and groups and the browser's address to the inter-broker listener. Brokers accept it only from a member of
 //!   `super.users`.
 
 use super::{Caller, bearer};
@@ -16,6 +16,7 @@ use client::failure::Failure;
 use client::time::now_ms;
 use client::{Client, Settings};
 use http_server::Rejection;
+use security::acl::Groups;
 use security::sasl::client::Credentials;
 use serde_json::{Value, json};
 use std::io::Write;
@@ -44,6 +45,7 @@ pub(crate) struct Sessions {
 #[derive(Clone)]
 struct Session {
     user: String,
+    groups: Groups,
     credential: Credential,
     expires_at: Instant,
 }
@@ -79,11 +81,11 @@ impl<'a> Logins<'a> {
         all.into_iter().filter(|(_, is_offered)| *is_offered).map(|(name, _)| name).collect()
     }
 
-    /// How the node connects with the permissions that `user` has from `host`.
-    pub(super) fn on_behalf_of(&self, user: &str, host: IpAddr) -> Settings {
+    /// How the node connects with the permissions that `user`, a member of `groups`, has from `host`.
+    pub(super) fn on_behalf_of(&self, user: &str, groups: &Groups, host: IpAddr) -> Settings {
         let mut settings = self.routes.watcher.clone();
         let login = &mut settings.way.get_or_insert_default().protection.login;
-        *login = Some(Arc::new(Credentials::on_behalf_of(login.take(), user, host)));
+        *login = Some(Arc::new(Credentials::on_behalf_of_member(login.take(), user, groups, host)));
         settings
     }
 
@@ -103,7 +105,7 @@ impl<'a> Logins<'a> {
             }
             let (credential, expires_at) =
                 (Credential::Password(Box::new(settings)), Instant::now() + SESSION_LIFETIME);
-            return Ok(Some(Session { user: user.to_owned(), credential, expires_at }));
+            return Ok(Some(Session { user: user.to_owned(), groups: Groups::default(), credential, expires_at }));
         }
         Ok(None)
     }
@@ -111,15 +113,21 @@ impl<'a> Logins<'a> {
     fn by_certificate(&self, request: &Request) -> Result<Session, String> {
         let authenticator = self.authenticator.ok_or("no listener uses mTLS")?;
         let user = authenticator.verify_certificate(&request.certificates)?;
-        Ok(Session { user, credential: Credential::Certificate, expires_at: Instant::now() + SESSION_LIFETIME })
+        Ok(Session {
+            user,
+            groups: Groups::default(),
+            credential: Credential::Certificate,
+            expires_at: Instant::now() + SESSION_LIFETIME,
+        })
     }
 
     fn by_token(&self, token: &str) -> Result<Session, Rejection> {
         let unsupported = || Rejection::Invalid("no listener uses OAUTHBEARER".to_owned());
-        let claims = self.authenticator.ok_or_else(unsupported)?.identify_token(token)?;
+        let (claims, groups) = self.authenticator.ok_or_else(unsupported)?.identify_token_with_groups(token)?;
         let left = Duration::from_millis(claims.expires_ms.saturating_sub(now_ms()).max(0).unsigned_abs());
         Ok(Session {
             user: claims.subject,
+            groups,
             credential: Credential::Token(token.to_owned()),
             expires_at: Instant::now() + left.min(SESSION_LIFETIME),
         })
@@ -146,6 +154,7 @@ impl Sessions {
             let (may_change, settings) = (is_presented(&self.token), user_route.settings.clone());
             return (may_change || !self.is_configured).then_some(Caller {
                 user: None,
+                groups: Groups::default(),
                 may_change,
                 is_proxied: false,
                 settings,
@@ -153,18 +162,24 @@ impl Sessions {
         }
 
         let session = lock(&self.open).iter().find(|(token, _)| is_presented(token)).map(|(_, it)| it.clone());
-        let Session { user, credential, .. } = session.filter(|it| it.expires_at > Instant::now())?;
+        let Session { user, groups, credential, .. } = session.filter(|it| it.expires_at > Instant::now())?;
         let current = match credential {
             Credential::Password(settings) => {
-                return Some(Caller { user: Some(user), may_change: true, is_proxied: false, settings: *settings });
+                return Some(Caller {
+                    user: Some(user),
+                    groups,
+                    may_change: true,
+                    is_proxied: false,
+                    settings: *settings,
+                });
             }
             Credential::Certificate => logins.by_certificate(request).ok(),
             // Its key was loaded at the login, so any rejection is final.
             Credential::Token(token) => logins.by_token(&token).ok(),
         };
-        current.filter(|it| it.user == user)?;
-        let settings = logins.on_behalf_of(&user, request.peer);
-        Some(Caller { user: Some(user), may_change: true, is_proxied: true, settings })
+        let Session { groups, .. } = current.filter(|it| it.user == user)?;
+        let settings = logins.on_behalf_of(&user, &groups, request.peer);
+        Some(Caller { user: Some(user), groups, may_change: true, is_proxied: true, settings })
     }
 
     /// Whether the session with this token is still valid.

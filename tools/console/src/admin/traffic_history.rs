@@ -55,7 +55,7 @@ pub(crate) fn sample(console: &Console) -> Result<(), Failure> {
     }
     let Some(routes) = console.node.ways() else { return Ok(()) };
     let settings = Settings { connect_timeout: TIMEOUT, request_timeout: TIMEOUT, ..routes.watcher };
-    let node = Caller { user: None, may_change: false, is_proxied: false, settings };
+    let node = Caller { user: None, groups: Default::default(), may_change: false, is_proxied: false, settings };
     // Checked first, or every sample would add a denial to each broker's audit log.
     node.require_permission(Operation::Describe)?;
     let cluster = node.connect()?.metadata(Topics::None)?;

@@ -29,7 +29,7 @@ pub(super) const REMOTE_MEMORY: &str =
     "reads from tiered storage are cached in memory, and limited by the memory budget";
 pub(super) const REMOTE_PLUGIN: &str = "tiered storage needs no plug-in; remote.log.storage.url names the bucket";
 pub(super) const REMOTE_RATES: &str = "tiered storage is throttled at a steady rate, without a window";
-pub(super) const SCOPES: &str = "authorization uses only the token's subject";
+pub(super) const SCOPES: &str = "authorization uses only the token's subject and groups";
 pub(super) const SHARE_APPENDS: &str = "share state is appended at once and uncompressed; the log groups the flushes";
 pub(super) const STEADY: &str = "replicas are copied at a steady rate, without a window";
 pub(super) const SWEEP: &str = "expired tokens are removed when one is created";

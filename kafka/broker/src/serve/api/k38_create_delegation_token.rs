@@ -5,10 +5,12 @@
 //! `delegation.token.max.lifetime.ms`.
 //!
 //! KIPs: 48, 373 (tokens for other users). Deviations: tokens that have expired are removed when a token is created,
-//! not hourly.
+//! not hourly. A token has no groups, so a member of a group cannot create their own: it would escape the group's DENY
+//! ACLs.
 
 use super::controller_request::{Change, Planning};
 use super::tokens;
+use crate::access::is_named_super_user;
 use crate::controller::plan::Plan;
 use crate::metadata::image::Token;
 use crate::metadata::random_uuid;
@@ -47,6 +49,8 @@ fn create(
     let (settings, now_ms) = (tokens::settings(plan.image(), client)?.clone(), planning.now.wall_ms);
     if owner != client.principal() && !planning.access.may(Operation::CreateTokens, Resource::User, &owner) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
+    } else if owner == client.principal() && !client.groups().is_empty() && !is_named_super_user(plan.image(), client) {
+        return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     } else if !owner.starts_with("User:") || body.renewers.iter().any(|it| it.principal_type != "User") {
         return Err(ErrorCode::InvalidPrincipalType);
     }

@@ -6,11 +6,11 @@
 //! KIPs: 590. Deviations: an envelope without a principal, which nodes of release 0.2 send, is authorized as its
 //! sender. If the connection was opened before this controller's election, it is closed, and the broker sends the
 //! envelope again. A broker accepts an envelope without a request from a node's console: see [`handle_proxy`].
+//! A [`Principal`] may carry its user's groups.
 
 use super::Api;
 use crate::client::loopback::NODE_PRINCIPAL;
-use crate::cluster::forward::PRINCIPAL_VERSION;
-use crate::connections::client::Identity;
+use crate::connections::client::Principal;
 use crate::request::{Disconnect, Header, Request};
 use crate::{Broker, Chunk, Client, Origin, Storage};
 use protocol::messages::{DescribeConfigsRequest, EnvelopeRequest, EnvelopeResponse};
@@ -80,7 +80,7 @@ pub(crate) fn handle_proxy<S: Storage>(broker: &mut Broker<S>, request: &Request
         // The controllers may have an authorizer. The user's principal cannot be used, because any client could forge
         // it. Nor can the sender's, which has a node's permissions.
         None if !is_own => {
-            Ok((sender.peer, Some(Arc::new(Identity { principal: UNVERIFIED.to_owned(), by_token: true }))))
+            Ok((sender.peer, Some(Arc::new(Principal { by_token: true, ..Principal::new(UNVERIFIED.to_owned()) }))))
         }
         Some(authorizer) if !is_own && !authorizer.super_users.contains(sender.principal()) => {
             Err(ErrorCode::ClusterAuthorizationFailed)
@@ -102,23 +102,14 @@ pub(crate) fn handle_proxy<S: Storage>(broker: &mut Broker<S>, request: &Request
 /// The client whose request the envelope carries.
 fn client_of(body: &EnvelopeRequest<'_>, sender: &Client) -> Option<Client> {
     let Some(principal) = &body.request_principal else { return Some(sender.clone()) };
-    let mut rest = principal.strip_prefix(&PRINCIPAL_VERSION)?;
-    let principal = format!("{}:{}", take_text(&mut rest)?, take_text(&mut rest)?);
-    let identity = Identity { principal, by_token: *rest.first()? != 0 };
+    let identity = Principal::deserialize(principal)?;
     let address = &*body.client_host_address;
     let ip = <[u8; 4]>::try_from(address).map(IpAddr::from).or(<[u8; 16]>::try_from(address).map(IpAddr::from)).ok()?;
     Some(Client {
         peer: (ip, 0).into(),
-        identity: (identity.principal != ANONYMOUS).then(|| Arc::new(identity)),
+        identity: (identity.name != ANONYMOUS || !identity.groups.is_empty()).then(|| Arc::new(identity)),
         ..sender.clone()
     })
-}
-
-/// Reads a compact string from the front of a serialized principal.
-fn take_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
-    let digits = rest.split_off(..=rest.iter().take(3).position(|byte| *byte < 0x80)?)?;
-    let len = digits.iter().rfold(0, |len, byte| len << 7 | usize::from(byte & 0x7f));
-    str::from_utf8(rest.split_off(..len.checked_sub(1)?)?).ok()
 }
 
 /// Responds with the header and body of the inner response, or with an error.

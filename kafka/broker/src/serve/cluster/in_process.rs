@@ -2,7 +2,7 @@
 //! between shards instead of sockets, so it needs no listener, credentials or reachable address.
 
 use super::Cluster;
-use crate::client::{Identity, loopback};
+use crate::client::{Principal, loopback};
 use crate::controller::CONTROLLER;
 use crate::io::ReplyPart;
 use crate::serve::shard_message::ShardMessage;
@@ -19,7 +19,7 @@ impl<S: Storage> Broker<S> {
             // The node's own requests are authorized without an ACL. A forwarded client request is in an Envelope, and
             // is authorized as that client.
             let address = SocketAddr::from(([127, 0, 0, 1], 0));
-            let identity = Some(Arc::new(Identity { principal: loopback::NODE_PRINCIPAL.to_owned(), by_token: false }));
+            let identity = Some(Arc::new(Principal::new(loopback::NODE_PRINCIPAL.to_owned())));
             let client = Client {
                 identity,
                 is_on_controller_listener: channel.is_to_controllers(),

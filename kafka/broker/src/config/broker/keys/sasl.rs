@@ -118,6 +118,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
     string("sasl.oauthbearer.scope", None, Any, Fixed).used("Scope requested for an OAuth token."),
     string("sasl.oauthbearer.scope.claim.name", Some("scope"), Any, Fixed)
         .unused(SCOPES, "The claim that holds the scope of an OAuth token."),
+    string("sasl.oauthbearer.groups.claim.name", None, Any, Fixed)
+        .used("Ringlog only: the claim that lists a user's groups; enables ACLs for Group:NAME."),
     string("sasl.oauthbearer.sub.claim.name", Some("sub"), Any, Fixed)
         .used("The claim that holds the subject of an OAuth token."),
     string("sasl.oauthbearer.token.endpoint.url", None, Any, Fixed).used("URL of the OAuth token endpoint."),

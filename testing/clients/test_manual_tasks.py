@@ -110,6 +110,15 @@ def test_topics(network, page):
     assert [(it["key"], it["value"]) for it in records(host, "users")] == [("alice", None)]
 
 
+@follows(TOPICS, "Topic policies")
+def test_topic_policies(network, page):
+    host, terminal = with_broker(network, page)
+    terminal.run("topic.policy")
+    host.run("ringlog topics create shop.orders")
+    for words, rule in [("orders", "name.pattern"), ("shop.a --partitions 51", "max.partitions"), ("shop.a --config retention.ms=-1", "configs")]:
+        assert f"Violation of topic.policy.{rule}" in terminal.type(f"ringlog topics create {words} 2>&1", code=1)
+
+
 @follows(TOPICS, "Produce and consume", "Consumer groups")
 def test_records_and_offsets(network, page):
     host, terminal = with_broker(network, page)

@@ -31,6 +31,7 @@ mod membership;
 mod memory;
 pub mod metadata;
 pub mod partition;
+mod pattern;
 pub mod quota;
 pub mod random;
 mod region;

@@ -283,3 +283,18 @@ pub const GUESS_DELAY_MS: u64 = 5_000;
 /// because older clients count the throttle time against that timeout. Any remaining excess over the quota throttles
 /// the next request.
 pub const THROTTLE_MS_MAX: u64 = 14_000;
+
+/// Bytes of a regular expression. As in Kafka, it is part of a record's key.
+pub(crate) const PATTERN_BYTES_MAX: usize = protocol::limits::CLASSIC_STRING_BYTES_MAX;
+
+/// Bytes of a regular expression with Unicode classes, each of which may take milliseconds to compile.
+pub(crate) const PATTERN_UNICODE_BYTES_MAX: usize = 4_096;
+
+/// Bytes of the program that any regular expression may compile to. The program's size bounds the time of a match.
+pub(crate) const PATTERN_PROGRAM_BYTES: usize = 256 << 10;
+
+/// Further program bytes for each byte of the expression, so that a long list of names fits.
+pub(crate) const PATTERN_PROGRAM_BYTES_PER_BYTE: usize = 64;
+
+/// Depth of a regular expression's syntax tree. The compiler is recursive.
+pub(crate) const PATTERN_NESTING_MAX: u32 = 100;

@@ -90,8 +90,14 @@ const BROKER_ONLY_PREFIXES: &[&str] = &[
 const TIERING_PREFIXES: &[&str] = &["follower.fetch.last.tiered.", "log.local.retention.", "log.remote.", "remote."];
 
 /// Prefixes of the keys that only a controller reads.
-const CONTROLLER_ONLY_PREFIXES: &[&str] =
-    &["auto.leader.rebalance.", "balancer.", "broker.session.", "controller.quorum.auto.join.", "leader.imbalance."];
+const CONTROLLER_ONLY_PREFIXES: &[&str] = &[
+    "auto.leader.rebalance.",
+    "balancer.",
+    "broker.session.",
+    "controller.quorum.auto.join.",
+    "leader.imbalance.",
+    "topic.policy.",
+];
 
 /// Keys that Kafka defines without a minimum, and that are read as unsigned numbers.
 const UNSIGNED: &[&str] = &[

@@ -29,7 +29,9 @@ impl RawConfig {
 
             match table::classify(key, value) {
                 Err(refusal) => {
-                    let expected = table::find(key).map_or(refusal.allowed, expected::values_of);
+                    // A rule of the topic policy has a syntax beyond its type.
+                    let typed = table::find(key).filter(|_| !key.starts_with("topic.policy."));
+                    let expected = typed.map_or(refusal.allowed, expected::values_of);
                     return Err(self.unexpected(key, expected));
                 }
                 Ok(SettingStatus::Refused(_)) if plaintext && has_tls && of_tls.is_some() => {
@@ -45,6 +47,9 @@ impl RawConfig {
                 }
                 Ok(SettingStatus::Refused(why)) if table::base(key).is_none() => {
                     return Err(self.refused(key, why.to_owned() + &hint()));
+                }
+                Ok(SettingStatus::Refused(why)) if key.ends_with(".policy.class.name") => {
+                    return Err(self.refused(key, format!("{why}; use the topic.policy.* settings instead")));
                 }
                 Ok(SettingStatus::Refused(why)) => return Err(self.refused(key, why)),
                 Ok(SettingStatus::Used) => {}

@@ -20,6 +20,7 @@ pub mod resource;
 pub(crate) mod schemas;
 pub(crate) mod snapshot_cipher;
 pub mod topic;
+pub(crate) mod topic_policy;
 pub mod topic_settings;
 pub mod value;
 

@@ -297,6 +297,8 @@ mod feature_tests;
 #[cfg(test)]
 mod placement_tests;
 #[cfg(test)]
+mod policy_tests;
+#[cfg(test)]
 mod schema_tests;
 #[cfg(test)]
 mod tests;

@@ -16,6 +16,7 @@ mod internal;
 mod leaders;
 mod manual_moves;
 mod place;
+mod policy;
 mod reassign;
 pub(crate) mod rebuild;
 mod region;
@@ -36,6 +37,7 @@ pub(crate) use features::Direction;
 pub(crate) use inherited::not_taken_over;
 pub(crate) use internal::defaults as internal_defaults;
 pub(super) use manual_moves::{ManualMoves, is_moving};
+pub(crate) use policy::violated_rule;
 pub(crate) use region::PeerTopic;
 pub(crate) use region_clients::{PeerClients, Scope};
 pub use single_node::{min_isr_batch, shared_image};
@@ -121,6 +123,13 @@ pub struct NewTopic {
     pub configs: Values,
 }
 
+/// Whether the topic policy applies to a new topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Policy {
+    Enforced,
+    Waived,
+}
+
 /// The records of one metadata change, and the image that results from them.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -134,6 +143,7 @@ pub struct Plan {
     maintenance: Vec<i32>,
     /// Logged only if the plan is staged.
     warnings: Vec<String>,
+    name_pattern: Option<policy::CompiledPattern>,
 }
 
 impl Plan {
@@ -146,6 +156,7 @@ impl Plan {
             unreachable: Vec::new(),
             maintenance: Vec::new(),
             warnings: Vec::new(),
+            name_pattern: None,
         }
     }
 
@@ -206,6 +217,16 @@ impl Plan {
 
     /// Plans a new topic.
     pub fn create_topic(&mut self, new: &NewTopic, random: &mut Random) -> Result<Arc<TopicImage>, Rejection> {
+        self.create_topic_under(Policy::Enforced, new, random)
+    }
+
+    /// Like [`Plan::create_topic`], for a caller that may waive the topic policy.
+    pub(crate) fn create_topic_under(
+        &mut self,
+        policy: Policy,
+        new: &NewTopic,
+        random: &mut Random,
+    ) -> Result<Arc<TopicImage>, Rejection> {
         // All checks precede the first record, so that a rejected topic leaves none in the plan.
         self.check_new_name(&new.name)?;
         self.check_region_writes(&new.name)?;
@@ -223,6 +244,9 @@ impl Plan {
         self.check_schema_settings(assignments.len(), &Values::new(), &configs)?;
         self.check_leaders(&assignments)?;
         self.check_not_leaving(assignments.iter().flatten())?;
+        if policy == Policy::Enforced {
+            self.check_policy_for_new_topic(&new.name, &assignments, &configs)?;
+        }
         self.check_size(assignments.len())?;
 
         let id = self.fresh_id(random);
@@ -290,6 +314,7 @@ impl Plan {
                 ));
             }
         };
+        self.check_policy_for_partitions(name, current_count + added_count)?;
         self.check_size(added_count)?;
         let factor = topic.replication_factor();
         let assignments = match manual {

@@ -102,21 +102,6 @@ pub(crate) const SHARE_INITIALIZE_BACKOFF_MS: u64 = 5_000;
 /// state, and a repeated request continues from there.
 pub(crate) const SHARE_RESET_ATTEMPTS_MAX: u32 = 64;
 
-/// Bytes of a regular expression. As in Kafka, it is part of a record's key.
-pub(crate) const PATTERN_BYTES_MAX: usize = RECORD_TEXT_BYTES_MAX;
-
-/// Bytes of a regular expression with Unicode classes, each of which may take milliseconds to compile.
-pub(crate) const PATTERN_UNICODE_BYTES_MAX: usize = 4_096;
-
-/// Bytes of the program that any regular expression may compile to. The program's size bounds the time of a match.
-pub(crate) const PATTERN_PROGRAM_BYTES: usize = 256 << 10;
-
-/// Further program bytes for each byte of the expression, so that a long list of names fits.
-pub(crate) const PATTERN_PROGRAM_BYTES_PER_BYTE: usize = 64;
-
-/// Depth of a regular expression's syntax tree. The compiler is recursive.
-pub(crate) const PATTERN_NESTING_MAX: u32 = 100;
-
 /// Different regular expressions in one group; each is matched against all topics.
 pub(crate) const PATTERNS_MAX: usize = 100;
 

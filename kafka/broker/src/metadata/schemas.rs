@@ -9,7 +9,8 @@ use crate::config::topic;
 
 /// The first `ringlog.version` in which every broker knows conditional appends and validation.
 pub(crate) const SCHEMAS_SINCE: i16 = 2;
-const TOPIC: &str = "_schemas";
+/// The schema registry's topic.
+pub(crate) const TOPIC: &str = "_schemas";
 
 /// Why the schema registry must not write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use crate::access::Access;
 use crate::api::controller_request::{Change, ControllerResponse, Planner, Planning};
 use crate::api::{k20_delete_topics, k44_incremental_alter_configs, k58_envelope};
 use crate::backup::topic_deletions::{self, TopicDeletions};
-use crate::controller::plan::{Rejection, TakeOver};
+use crate::controller::plan::{Rejection, TakeOver, violated_rule};
 use crate::controller::{CONTROLLER, ChangeTicket, Controller, ControllerOutput};
 use crate::loggers::Loggers;
 use crate::metadata::{MetadataImage, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
@@ -49,8 +49,8 @@ pub(crate) struct ControllerHost<C> {
     /// Requests that wait for the validation of their key stores or trust stores, by ticket.
     pub(super) awaiting_keystores: FxHashMap<u64, (Request<C>, Planner<C>)>,
     topic_deletions: TopicDeletions<(Request<C>, Planner<C>)>,
-    /// The errors of topic auto-creation that have been logged as warnings.
-    logged_failures: Vec<ErrorCode>,
+    /// The errors of topic auto-creation that have been logged as warnings, each with its rule of the topic policy.
+    logged_failures: Vec<(ErrorCode, Option<&'static str>)>,
     /// This node's logger levels. On shard 0.
     pub(crate) loggers: Loggers,
 }
@@ -72,14 +72,15 @@ impl<C: Chunk> ControllerHost<C> {
     }
 
     /// Logs why a topic was not auto-created. The client gets no reason and retries forever, so the operator must be
-    /// notified, but once per error code is enough.
+    /// notified, but once per error code and rule is enough.
     pub(super) fn log_auto_create_failure(&mut self, image: &MetadataImage, topic: &str, rejection: &Rejection) {
-        if rejection.code == ErrorCode::TopicAlreadyExists || self.logged_failures.contains(&rejection.code) {
+        let cause = (rejection.code, violated_rule(rejection));
+        if rejection.code == ErrorCode::TopicAlreadyExists || self.logged_failures.contains(&cause) {
             tracing::debug!(topic, %rejection, "topic not auto-created");
             return;
         }
 
-        self.logged_failures.push(rejection.code);
+        self.logged_failures.push(cause);
         let advice = match rejection.code {
             ErrorCode::InvalidReplicationFactor if !image.has_peers() => " Set default.replication.factor=1",
             ErrorCode::InvalidReplicationFactor if topic == OFFSETS_TOPIC => {

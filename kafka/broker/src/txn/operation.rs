@@ -1,8 +1,8 @@
 //! The operations for a transaction coordinator, and their results.
 
 use super::state::{State, Transaction, TxnId};
-use crate::group::consumer::pattern::Pattern;
 use crate::group::offsets::TopicPartition;
+use crate::pattern::Pattern;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;

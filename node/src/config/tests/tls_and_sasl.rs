@@ -15,6 +15,18 @@ fn unsupported_security_and_storage_settings_are_refused() {
 }
 
 #[test]
+fn a_policy_class_or_a_bad_rule_fails_the_start_with_advice() {
+    for (text, message) in [
+        ("create.topic.policy.class.name=org.example.P", "use the topic.policy.* settings"),
+        ("alter.config.policy.class.name=org.example.P", "use the topic.policy.* settings"),
+        ("topic.policy.configs=retention.ms=9..1", "the range 9..1 of retention.ms is empty"),
+        ("topic.policy.name.pattern=(", "cannot be parsed"),
+    ] {
+        assert!(error(text).contains(message), "{text}: {}", error(text));
+    }
+}
+
+#[test]
 fn incomplete_security_settings_fail_the_start() {
     for (text, message) in [
         ("listeners=SSL://127.0.0.1:9092", "ssl.keystore.location is not set"),

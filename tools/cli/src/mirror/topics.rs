@@ -215,9 +215,11 @@ pub(super) fn reconcile(
         topic.configs.push((SOURCE.to_owned(), pair.mark.clone()));
         return change::create(target, &topic, false).map(|()| true);
     };
+    // A setting that the target's topic policy forbids must not hold up the others, or new partitions.
+    let is_forbidden = |error: &Error| error.code() == Some(ErrorCode::PolicyViolation);
     for (key, value) in pair.differences() {
         match Resource::new(Kind::Topics, &name).change(target, &[Change::Set(key.clone(), value)], false) {
-            Err(error) if is_invalid(&error) => refused(&key, &error),
+            Err(error) if is_invalid(&error) || is_forbidden(&error) => refused(&key, &error),
             other => other?,
         }
     }
@@ -225,7 +227,7 @@ pub(super) fn reconcile(
     if !tiered.is_empty() {
         let changes = Vec::from_iter(tiered.into_iter().map(|(key, value)| Change::Set(key, value)));
         match Resource::new(Kind::Topics, &name).change(target, &changes, false) {
-            Err(error) if is_invalid(&error) => refused(tiering::ENABLE, &error),
+            Err(error) if is_invalid(&error) || is_forbidden(&error) => refused(tiering::ENABLE, &error),
             other => other?,
         }
     }

@@ -6,6 +6,7 @@
 
 use super::{BrokerKey, Scope, SettingStatus, base, classify, find, is_of_protection};
 use crate::config::layers::Values;
+use crate::config::topic_policy;
 use crate::config::value::{InvalidValue, words_of};
 use std::net::IpAddr;
 
@@ -82,6 +83,10 @@ fn validate_one(name: &str, value: &str) -> Result<(), InvalidValue> {
     match classify(name, value)? {
         SettingStatus::Refused(why) => refused(why),
         SettingStatus::Notice(why) if find(name).is_none() && base(name).is_some() => refused(why),
+        // A misspelled rule would allow what it is meant to forbid.
+        SettingStatus::Unknown if name.starts_with(topic_policy::PREFIX) => {
+            refused(&format!("the topic policy has only {}", topic_policy::KEYS.join(", ")))
+        }
         SettingStatus::Unknown | SettingStatus::Historic(_) => Ok(()),
         SettingStatus::Used if is_of_stores(name) => Ok(()),
         SettingStatus::Used if is_read_at_start => refused("it is read when the broker starts"),

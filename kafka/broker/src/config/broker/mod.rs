@@ -189,6 +189,7 @@ pub fn classify(name: &str, value: &str) -> Result<SettingStatus, InvalidValue> 
         return Ok(SettingStatus::Used);
     }
     check(name, key.kind, key.rule, value)?;
+    super::topic_policy::validate(name, value)?;
     Ok(match key.fate {
         KeySupport::Used => SettingStatus::Used,
         KeySupport::Notice(why) => SettingStatus::Notice(why),

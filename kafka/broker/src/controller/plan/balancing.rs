@@ -21,6 +21,11 @@ impl Plan {
 
         let Some(text) = changed.get(JOB) else { return Ok(()) };
         let job: Job = text.parse().map_err(|expected| invalid(format!("{JOB}: {expected}")))?;
+        if let Task::ReplicationFactor(name, factor) = &job.task {
+            let partitions = self.image.topic(name).into_iter().flat_map(|topic| &topic.partitions);
+            let highest = partitions.map(|it| it.replicas.len().saturating_sub(it.adding_replicas.len())).max();
+            self.check_policy_for_factor(name, highest, *factor)?;
+        }
         match self.image.job().filter(|running| !job.task.may_replace(&running.task)) {
             Some(running) => Err(invalid(format!("the job `{}` is running; wait for it, or cancel it", running.task))),
             None => Ok(()),

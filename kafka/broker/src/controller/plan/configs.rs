@@ -11,7 +11,7 @@ use crate::config::broker::dynamic::{self, BrokerTarget};
 use crate::config::client_metrics::{self, Fault};
 use crate::config::resource::ResourceType;
 use crate::config::value::Kind;
-use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, remote, topic};
+use crate::config::{InvalidValue, TopicSettings, Values, broker, cordon, group, remote, topic, topic_policy};
 use crate::controller::elect::Election;
 use crate::metadata::record::{self, config_changes};
 use crate::metadata::{MetadataImage, region};
@@ -101,6 +101,7 @@ impl Plan {
         }
         if let Some(topic) = self.image.topic(&name).filter(|_| kind == ResourceType::Topic) {
             self.check_schema_settings(topic.partitions.len(), &before, &after)?;
+            self.check_policy_for_configs(&name, Some(&before), &after)?;
         }
         let job = self.image.job();
         self.push_configs(kind, &name, &before, &after);
@@ -170,6 +171,9 @@ impl Plan {
             }
             ConfigResource::Broker(_) if changed.keys().any(|key| key.starts_with("remote.log.backup.")) => {
                 Err(invalid_request("remote.log.backup.* applies to the whole cluster; set it for the default broker."))
+            }
+            ConfigResource::Broker(_) if changed.keys().any(|key| key.starts_with(topic_policy::PREFIX)) => {
+                Err(invalid_request("topic.policy.* applies to the whole cluster; set it for the default broker."))
             }
             ConfigResource::Broker(_) => validate_broker(BrokerTarget::One),
             ConfigResource::AllBrokers => {

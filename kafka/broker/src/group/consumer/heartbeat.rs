@@ -7,7 +7,6 @@ use super::member::{MemberMetadata, sorted_names};
 use super::membership::JoinKind;
 use super::memory;
 use super::partitions::PartitionSet;
-use super::pattern::Pattern;
 use super::records::{self, assignment_epoch, group_epoch};
 use super::state::ConsumerGroup;
 use crate::Now;
@@ -23,6 +22,7 @@ use crate::group::modern::{
 };
 use crate::group::records::GroupRecord;
 use crate::group::state::Group;
+use crate::pattern::Pattern;
 use protocol::ErrorCode;
 use std::collections::HashMap;
 use std::sync::Arc;

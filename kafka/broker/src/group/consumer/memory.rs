@@ -6,7 +6,6 @@
 
 use super::member::MemberMetadata;
 use super::partitions;
-use super::pattern::Pattern;
 use super::state::ConsumerGroup;
 use super::subscriptions::matching_topics;
 use crate::Client;
@@ -16,6 +15,7 @@ use crate::group::limits::{ASSIGNED_PARTITION_BYTES, ASSIGNED_TOPIC_BYTES, CONSU
 use crate::group::memory::{Charge, MemberMemory};
 use crate::group::modern::{GroupError, ModernGroup, partition_count};
 use crate::memory::MemoryLimit;
+use crate::pattern::Pattern;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
 use std::collections::{BTreeMap, BTreeSet};

@@ -21,7 +21,6 @@ mod memory;
 pub(crate) mod migrate;
 pub(crate) mod offsets;
 pub(crate) mod partitions;
-pub(crate) mod pattern;
 mod range;
 pub(crate) mod rebalance;
 pub(crate) mod reconcile;

@@ -2,7 +2,6 @@
 //! change. The metadata hash (KIP-1101) shows whether a subscribed topic was created, deleted or expanded.
 
 use super::member::{ConsumerMember, MemberMetadata};
-use super::pattern::Pattern;
 use super::records;
 use super::state::ConsumerGroup;
 use crate::Client;
@@ -11,6 +10,7 @@ use crate::group::limits::{MATCHED_TOPIC_BYTES, PATTERN_REFRESH_MS_MIN};
 use crate::group::modern::{GroupUpdate, hash_topics};
 use crate::memory::MemoryLimit;
 use crate::metadata::MetadataImage;
+use crate::pattern::Pattern;
 use protocol::btree::CollectBTree;
 use protocol::{ApiKey, Uuid};
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,8 +12,9 @@
 use super::config_entries::{Describe, is_wanted};
 use super::controller_request::{Change, Planning, invalid, unique_topics};
 use super::mutation_quota::MutationQuota;
+use crate::access::Access;
 use crate::config::Values;
-use crate::controller::plan::{Layout, NewTopic, Rejection};
+use crate::controller::plan::{Layout, NewTopic, Policy, Rejection};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
@@ -40,7 +41,7 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             .and_then(|()| access.topic_name(&topic.name).map_err(|code| Rejection::new(code, "Authorization failed.")))
             .and_then(|()| mutations.check())
             .and_then(|()| new_topic(topic))
-            .and_then(|new| plan.create_topic(&new, controller.random()));
+            .and_then(|new| plan.create_topic_under(policy_for(&new, *access), &new, controller.random()));
         planned.iter().for_each(|created| mutations.count(created.partitions.len()));
         topics.push(match planned {
             Ok(created) if !access.unaudited().may(Operation::DescribeConfigs, Resource::Topic, &created.name) => {
@@ -59,6 +60,14 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
 
     let response = CreateTopicsResponse { throttle_time_ms: mutations.throttle_time_ms(), topics }.into();
     Ok(Change { plan: (!body.validate_only).then_some(plan), response, timeout_ms: Some(body.timeout_ms) })
+}
+
+/// `ringlog restore --topic` creates a mirror whose source is `CLUSTER/TOPIC/backup…`. Any client can claim that, so the
+/// policy is waived only for one that may also change it.
+fn policy_for(new: &NewTopic, access: Access<'_>) -> Policy {
+    let source = new.configs.get("mirror.source").and_then(|source| source.split('/').nth(2));
+    let is_restore = source.is_some_and(|it| it.starts_with("backup"));
+    if is_restore && access.may_on_cluster(Operation::AlterConfigs) { Policy::Waived } else { Policy::Enforced }
 }
 
 fn new_topic(requested: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {

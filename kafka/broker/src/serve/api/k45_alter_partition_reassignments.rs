@@ -32,7 +32,10 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
                 let message = format!("The replication factor is changed from {factor} to {}", target.len());
                 Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message))
             }
-            Some(target) => plan.reassign(&old, target).map(|()| started.push(old)),
+            Some(target) => {
+                plan.check_policy_for_reassignment(topic, &old, target)?;
+                plan.reassign(&old, target).map(|()| started.push(old))
+            }
         }
     };
 

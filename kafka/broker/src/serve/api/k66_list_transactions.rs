@@ -6,7 +6,7 @@
 //!
 //! KIPs: 664, 994 (duration, version 1), 1152 (pattern, version 2). Deviations: none known.
 
-use crate::group::consumer::pattern::Pattern;
+use crate::pattern::Pattern;
 use crate::request::{Disconnect, Request};
 use crate::txn::operation::{Filter, TxnOperation, TxnOutcome, TxnResult};
 use crate::txn::state::State;

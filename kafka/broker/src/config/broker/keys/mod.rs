@@ -22,6 +22,7 @@ mod share_groups;
 mod streams_groups;
 mod tiered;
 mod tls;
+mod topic_policy;
 mod transactions;
 
 use super::{BrokerKey, KeySupport, Scope};
@@ -30,6 +31,7 @@ use crate::config::value::{Kind, Rule};
 /// All families.
 pub(super) const FAMILIES: &[&[BrokerKey]] = &[
     node::KEYS,
+    topic_policy::KEYS,
     network::KEYS,
     memory::KEYS,
     replication::KEYS,

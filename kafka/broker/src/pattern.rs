@@ -3,7 +3,7 @@
 //!
 //! Deviation: some of what Rust's `regex` accepts beyond RE2, such as `(?x)`, is accepted.
 
-use crate::group::limits::{
+use crate::limits::{
     PATTERN_BYTES_MAX, PATTERN_NESTING_MAX, PATTERN_PROGRAM_BYTES, PATTERN_PROGRAM_BYTES_PER_BYTE,
     PATTERN_UNICODE_BYTES_MAX,
 };

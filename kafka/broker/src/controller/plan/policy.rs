@@ -1,0 +1,164 @@
+//! Enforces the [topic policy](crate::config::topic_policy) on the changes that clients request.
+//!
+//! Only what a request changes is checked, so a topic that predates a rule stays alterable in other respects. Restores,
+//! follower regions and the balancer's moves do not come through here.
+
+use super::{Plan, Rejection};
+use crate::config::topic_policy::{self as policy, CONFIGS, MAX_PARTITIONS, MIN_FACTOR, MIN_ISR, NAME_PATTERN};
+use crate::config::{InvalidValue, Values, topic};
+use crate::metadata::{INTERNAL_TOPICS, PartitionImage, schemas};
+use crate::pattern::Pattern;
+use protocol::ErrorCode;
+use std::sync::Arc;
+
+/// Begins the message of a violation, and is followed by the key of the rule.
+const VIOLATION: &str = "Violation of ";
+
+/// A name pattern's text and program, so that a request for many topics compiles it once.
+pub(super) type CompiledPattern = (String, Arc<Pattern>);
+
+/// The key of the rule that caused a rejection, which may have come from another node.
+pub(crate) fn violated_rule(rejection: &Rejection) -> Option<&'static str> {
+    let rule = rejection.message.strip_prefix(VIOLATION).filter(|_| rejection.code == ErrorCode::PolicyViolation)?;
+    policy::KEYS.into_iter().find(|key| rule.starts_with(key))
+}
+
+impl Plan {
+    /// Checks a new topic that has these replicas for each partition, and these overrides.
+    pub(super) fn check_policy_for_new_topic(
+        &mut self,
+        name: &str,
+        assignments: &[Vec<i32>],
+        overrides: &Values,
+    ) -> Result<(), Rejection> {
+        if self.is_exempt(name) {
+            return Ok(());
+        }
+        self.check_policy_for_name(name)?;
+        self.check_policy_for_partitions(name, assignments.len())?;
+        self.check_policy_for_factor(name, None, assignments.first().map_or(0, Vec::len))?;
+        self.check_policy_for_configs(name, None, overrides)
+    }
+
+    fn check_policy_for_name(&mut self, name: &str) -> Result<(), Rejection> {
+        let Some(text) = self.rule(NAME_PATTERN).map(str::to_owned) else { return Ok(()) };
+        let pattern = match &self.name_pattern {
+            Some((known, pattern)) if *known == text => Arc::clone(pattern),
+            _ => Arc::new(policy::name_pattern(&text).map_err(unusable)?),
+        };
+        self.name_pattern = Some((text.clone(), Arc::clone(&pattern)));
+        if pattern.matches(name) {
+            Ok(())
+        } else {
+            Err(violation(NAME_PATTERN, text, format!("the name '{name}' does not match")))
+        }
+    }
+
+    /// Checks a topic that is to have `count` partitions.
+    pub(super) fn check_policy_for_partitions(&self, name: &str, count: usize) -> Result<(), Rejection> {
+        if self.is_exempt(name) {
+            return Ok(());
+        }
+        match self.limit(MAX_PARTITIONS)? {
+            Some(max) if count > max => {
+                Err(violation(MAX_PARTITIONS, max, format!("topic '{name}' would have {count} partitions")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a client's request to reassign a partition of the topic `name` to `target`.
+    pub(crate) fn check_policy_for_reassignment(
+        &self,
+        name: &str,
+        old: &PartitionImage,
+        target: &[i32],
+    ) -> Result<(), Rejection> {
+        // The replicas that a reassignment in progress adds do not count, since cancelling it removes them too.
+        let original = old.replicas.len().saturating_sub(old.adding_replicas.len());
+        self.check_policy_for_factor(name, Some(original), target.len())
+    }
+
+    /// Checks a change of the replication factor. A topic below the minimum may keep its factor, or raise it by any amount.
+    pub(super) fn check_policy_for_factor(
+        &self,
+        name: &str,
+        before: Option<usize>,
+        after: usize,
+    ) -> Result<(), Rejection> {
+        if self.is_exempt(name) || before.is_some_and(|before| after >= before) {
+            return Ok(());
+        }
+        // The replication factor caps min.insync.replicas, so a lower factor would undercut that rule too.
+        for key in [MIN_FACTOR, MIN_ISR] {
+            if let Some(min) = self.limit(key)?.filter(|min| after < *min) {
+                return Err(violation(key, min, format!("topic '{name}' would have replication factor {after}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the settings whose effective value changes with the overrides. For a new topic that is all of them,
+    /// including the brokers' defaults.
+    pub(super) fn check_policy_for_configs(
+        &self,
+        name: &str,
+        before: Option<&Values>,
+        after: &Values,
+    ) -> Result<(), Rejection> {
+        if self.is_exempt(name) {
+            return Ok(());
+        }
+        let changed_value = |key: &topic::TopicKey| {
+            let effective = |overrides| policy::effective_value(self.image.layers(), key, overrides);
+            Some(effective(after)).filter(|value| before.is_none_or(|before| effective(before) != *value))
+        };
+        let outcome = |key: &str, value: &str| {
+            let source = if after.contains_key(key) { "" } else { " by default" };
+            format!("topic '{name}' would have {key}={value}{source}")
+        };
+
+        if let Some(min) = self.limit(MIN_ISR)?
+            && let Some(key) = topic::find(super::features::MIN_ISR)
+            && let Some(value) = changed_value(key)
+            && !value.parse::<usize>().is_ok_and(|number| number >= min)
+        {
+            return Err(violation(MIN_ISR, min, outcome(key.name, &value)));
+        }
+        for rule in policy::config_rules(self.rule(CONFIGS).unwrap_or_default()).map_err(unusable)? {
+            if let Some(value) = changed_value(rule.key).filter(|value| !rule.allows(value)) {
+                return Err(violation(CONFIGS, format!("[{}]", rule.text), outcome(rule.key.name, &value)));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_exempt(&self, name: &str) -> bool {
+        INTERNAL_TOPICS.contains(&name)
+            || name == schemas::TOPIC
+            || self.image.topic(name).is_some_and(|topic| topic.is_shadow())
+            || self.image.region_role().is_read_only()
+            || self.image.is_restoring()
+    }
+
+    /// The cluster-wide value, or else the one in this controller's file. An empty value turns the rule off.
+    fn rule(&self, key: &str) -> Option<&str> {
+        let layers = self.image.layers();
+        let value = layers.cluster.get(key).or_else(|| layers.statics.get(key));
+        value.map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+
+    fn limit(&self, key: &str) -> Result<Option<usize>, Rejection> {
+        let parse = |text: &str| text.parse().map_err(|_| unusable(InvalidValue::new(key, text, "a positive number")));
+        self.rule(key).map(parse).transpose()
+    }
+}
+
+fn violation(key: &str, rule: impl std::fmt::Display, outcome: String) -> Rejection {
+    Rejection::new(ErrorCode::PolicyViolation, format!("{VIOLATION}{key}={rule}: {outcome}."))
+}
+
+/// Kafka and releases up to 0.4 store any value for these keys. Ignoring a bad one would allow what it was meant to forbid.
+fn unusable(InvalidValue { key, value, allowed, .. }: InvalidValue) -> Rejection {
+    violation(&key, value, format!("this rule is invalid, so fix or delete it. Expected {allowed}"))
+}

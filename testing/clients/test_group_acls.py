@@ -1,0 +1,179 @@
+"""ACLs for the groups in an OAuth token. If this breaks, a member is locked out, or evades a DENY through some node or port."""
+import contextlib
+import json
+import subprocess
+import time
+
+import needs
+import pytest
+import servers
+from clusters import Cluster, KafkaNode, Node
+from confluent_kafka import KafkaError, KafkaException, Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+from ours import ours, wait_for
+from registries import LISTENER, Api, record
+from secured import Provider, issue, jaas
+from test_console_logins import AUTHORIZER, Browser
+
+pytestmark = pytest.mark.ours
+#: Nodes and the administrator are anonymous super users on the listeners without SASL.
+SUPER_USERS = {**AUTHORIZER, "super.users": "User:ANONYMOUS;Group:root", "min.insync.replicas": 1}
+
+
+class Released(Node):
+    def line(self):
+        return [needs.installed("released/09e0ba73/ringlog"), *super().line()[1:]]
+
+    def format(self, *options):
+        """It formats its own directory when it starts."""
+
+
+class Company:
+    """A controller, and a broker with an OAuth listener. `ops` may do everything with the topics `ops-*`."""
+
+    def __init__(self, stack, folder, controller, settings=None):
+        self.provider, self.broker, self.oauth = Provider(folder), Node(folder, 1, "broker"), f"127.0.0.1:{servers.free_port()}"
+        stack.callback(self.provider.server_close)
+        stack.callback(self.provider.shutdown)
+        cluster = stack.enter_context(Cluster([controller, self.broker], SUPER_USERS))
+        self.broker.configure({
+            **cluster.settings, **(settings or {}),
+            "listeners": f"PLAINTEXT://{self.broker.address},OAUTH://{self.oauth}", "inter.broker.listener.name": "PLAINTEXT",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OAUTH:SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": self.provider.url,
+            "sasl.oauthbearer.expected.audience": "kafka", "sasl.oauthbearer.groups.claim.name": "realm_access.roles"})
+        cluster.start()
+        self.acl("allow", "Group:ops", "all", "--topic", "ops-", "--prefixed")
+
+    def acl(self, *words):
+        ours("acls", *words, "-b", self.broker.address)
+
+    def client(self, groups, lifetime_s=900):
+        """The settings of alice. Each token has the groups that the list has by then."""
+        def token(_):
+            expires = int(time.time()) + lifetime_s
+            return self.provider.token(realm_access={"roles": groups}, exp=expires), expires
+        return {"bootstrap.servers": self.oauth, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "oauth_cb": token, "log_level": 0}
+
+    def create(self, groups, topic):
+        """The error of creating a topic, or None."""
+        admin = AdminClient(self.client(groups))
+        try:
+            return admin.create_topics([NewTopic(topic, 1, 1)])[topic].result(60)
+        except KafkaException as error:
+            return error.args[0]
+
+
+@pytest.fixture
+def stack():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+def send(producer, topic):
+    """The error code of one record."""
+    codes = []
+    producer.produce(topic, b"x", on_delivery=lambda error, _: codes.append(error.code() if error else 0))
+    assert producer.flush(60) == 0
+    return codes[0]
+
+
+def test_groups_count_at_the_broker_and_the_controller_and_change_with_the_token(stack, tmp_path):
+    company = Company(stack, tmp_path, Node(tmp_path, 9, "controller"))
+    company.acl("deny", "group:interns", "create,write", "--topic", "*")
+    assert b"Group:interns" in ours("acls", "list", "Group:interns", "-b", company.broker.address).out
+
+    for groups in ([], ["dev"], ["ops", "interns"]):
+        assert company.create(groups, "ops-a").code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+    assert company.create(["dev", "ops"], "ops-a") is None
+    assert company.create(["root", "interns"], "other") is None
+    assert send(Producer(company.client(["ops", "interns"])), "ops-a") == KafkaError.TOPIC_AUTHORIZATION_FAILED
+    company.broker.says("principal=Group:interns")
+
+    groups = ["ops"]
+    producer = Producer(company.client(groups, lifetime_s=4))
+    assert send(producer, "ops-a") == 0
+    groups.append("interns")
+    wait_for(lambda: send(producer, "ops-a") == KafkaError.TOPIC_AUTHORIZATION_FAILED)
+
+
+def test_a_token_with_too_many_groups_is_refused(stack, tmp_path):
+    company = Company(stack, tmp_path, Node(tmp_path, 9, "controller"))
+    names = [f"g{number}" for number in range(255)]
+    assert company.create([*names, "ops"], "ops-a") is None
+
+    errors = []
+    producer = Producer({**company.client([*names, "ops", "one-more"]), "error_cb": errors.append})
+    wait_for(lambda: producer.poll(0.1) >= 0 and any(it.code() == KafkaError._AUTHENTICATION for it in errors))
+    company.broker.says("more than 256 groups")
+
+
+@pytest.mark.parametrize("kind", [Released, pytest.param(KafkaNode, marks=[pytest.mark.full, pytest.mark.with_kafka])])
+def test_a_controller_that_ignores_groups_cannot_bypass_a_deny(stack, tmp_path, kind):
+    company = Company(stack, tmp_path, kind(tmp_path, 9, "controller"))
+    company.acl("allow", "alice", "create", "--topic", "own-", "--prefixed")
+    company.acl("deny", "Group:interns", "create", "--topic", "*")
+    company.acl("deny", "Group:ops", "read", "--topic", "own-", "--prefixed")
+
+    assert company.create(["ops"], "own-a") is None
+    assert company.create(["ops"], "ops-a").code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+    error = company.create(["interns"], "own-b")
+    assert error.code() == KafkaError.CLUSTER_AUTHORIZATION_FAILED and "does not support ACLs for groups" in error.str()
+    assert b"own-b" not in ours("topics", "list", "-b", company.broker.address).out
+
+
+@pytest.mark.full
+def test_kafkas_tools_manage_and_obey_acls_for_groups(stack, tmp_path):
+    company = Company(stack, tmp_path, Node(tmp_path, 9, "controller"))
+    servers.java("org.apache.kafka.tools.AclCommand", "--bootstrap-server", company.broker.address, "--add", "--topic", "shared",
+                 "--allow-principal", "Group:dev", "--deny-principal", "Group:interns", "--operation", "Create")
+    client = servers.write_properties(tmp_path / "client", {
+        "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "sasl.jaas.config": jaas("OAUTHBEARER", ""),
+        "sasl.oauthbearer.token.endpoint.url": f"file:{tmp_path}/token",
+        "sasl.login.callback.handler.class": "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"})
+
+    def create(groups):
+        (tmp_path / "token").write_text(company.provider.token(realm_access={"roles": groups}))
+        java, *line = servers.java_command(servers.TOOLS["topics"], "--bootstrap-server", company.oauth, "--command-config", client,
+                                           "--create", "--topic", "shared")
+        line = [java, f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{tmp_path}/token", *line]
+        return subprocess.run(line, capture_output=True, text=True, timeout=120, check=False).stdout
+
+    assert "Authorization failed" in create(["dev", "interns"])
+    assert "Created topic shared" in create(["dev"])
+
+
+def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
+    provider, node, url = Provider(tmp_path), Node(tmp_path, 1), f"http://127.0.0.1:{servers.free_port()}"
+    stack.callback(provider.server_close)
+    stack.callback(provider.shutdown)
+    stack.enter_context(node.started({
+        **AUTHORIZER, "super.users": "Group:root", "listeners": f"SASL_SSL://{node.address}", LISTENER: url,
+        "ssl.keystore.location": issue(tmp_path, "node", "/CN=node"), "admin.listener": "https://127.0.0.1:0",
+        "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": provider.url,
+        "sasl.oauthbearer.expected.audience": "kafka", "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.groups.claim.name": "groups"}))
+
+    def browser(groups):
+        browser = Browser(node)
+        wait_for(lambda: browser.log_in(token=provider.token(groups=groups)) == 200)
+        return browser
+
+    def registry(groups):
+        return Api(url, authorization=f"Bearer {provider.token(groups=groups)}")
+
+    root = browser("root")
+    for principal, permission in [("Group:ops", "ALLOW"), ("Group:interns", "DENY")]:
+        acl = {"resource": "TOPIC", "name": "orders", "pattern": "LITERAL", "principal": principal, "host": "*", "operation": "ALL", "permission": permission}
+        assert root.call("create-acl", acl)[0] == 200
+
+    schema = {"schema": record("Order", id="string")}
+    for groups, status in [(["ops", "interns"], 403), ([], 403), (["ops"], 200)]:
+        assert browser(groups).call("create-topic", {"name": "orders"})[0] == status
+        assert registry(groups).call("POST", "/subjects/orders-value/versions", schema)[0] == status
+    for groups, is_allowed in [(["ops"], True), (["ops", "interns"], False), ([], False)]:
+        assert browser(groups).topics() == ["orders"] * is_allowed
+        assert registry(groups).get("/subjects") == ["orders-value"] * is_allowed
+        assert ("orders-value" in json.dumps(browser(groups).call("subjects"))) == is_allowed
+
+    assert registry([7]).call("GET", "/subjects")[0] == 401
+    assert Browser(node).log_in(token=provider.token(groups=[7])) == 403

@@ -7,7 +7,7 @@ import time
 import needs
 import pytest
 import servers
-from clusters import Cluster, KafkaNode, Node
+from clusters import CLUSTER_ID, Cluster, KafkaNode, Node
 from confluent_kafka import KafkaError, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 from ours import ours, wait_for
@@ -25,7 +25,7 @@ class Released(Node):
         return [needs.installed("released/09e0ba73/ringlog"), *super().line()[1:]]
 
     def format(self, *options):
-        """It formats its own directory when it starts."""
+        servers.run([self.line()[0], "format", "--cluster-id", CLUSTER_ID, *options, self.file])
 
 
 class Company:
@@ -89,6 +89,7 @@ def test_groups_count_at_the_broker_and_the_controller_and_change_with_the_token
     assert company.create(["root", "interns"], "other") is None
     assert send(Producer(company.client(["ops", "interns"])), "ops-a") == KafkaError.TOPIC_AUTHORIZATION_FAILED
     company.broker.says("principal=Group:interns")
+    assert "no principal matches" not in company.broker.said()
 
     groups = ["ops"]
     producer = Producer(company.client(groups, lifetime_s=4))

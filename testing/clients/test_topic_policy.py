@@ -31,11 +31,12 @@ def violated(futures):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """The topic `old` predates the policy, and violates every rule. Node 2 forwards requests to the controller."""
+    """Two topics predate the policy, and `old` violates every rule. Node 2 forwards requests to the controller."""
     folder = tmp_path_factory.mktemp("policy")
-    with Cluster([Node(folder, 1), Node(folder, 2, "broker")], LONG_TIMEOUTS) as cluster:
+    with Cluster([Node(folder, 1), Node(folder, 2, "broker")], {**LONG_TIMEOUTS, "offsets.topic.replication.factor": 1}) as cluster:
         cluster.start()
         cluster.create("old", 5, 1, config={"retention.ms": "-1", "min.insync.replicas": "1"})
+        cluster.create("app.wide", 1, 2, config={"min.insync.replicas": "1"})
         set_rules(cluster[2].address, RULES)
         yield cluster
 
@@ -77,7 +78,6 @@ def test_an_existing_topic_stays_usable_and_internal_topics_are_created(cluster)
 
 
 def test_no_reassignment_lowers_the_replication_factor(cluster, tmp_path):
-    cluster.create("app.wide", 1, 2)
     (tmp_path / "plan").write_text('{"version": 1, "partitions": [{"topic": "app.wide", "partition": 0, "replicas": [1]}]}')
     for words in (["kafka-reassign-partitions", "--execute", "--reassignment-json-file", tmp_path / "plan"],
                   ["topics", "set-replication-factor", "app.wide", 1]):

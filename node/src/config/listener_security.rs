@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 const BACKUP_PASSWORD: &str = "remote.log.backup.password";
 const SUPER_USERS: &str = "super.users";
+const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
 pub(super) const REGION_JAAS: &str = "region.sasl.jaas.config";
 pub(super) const REGION_MECHANISM: &str = "region.sasl.mechanism";
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
@@ -249,8 +250,16 @@ fn warn_about_authorizer_settings(
     if authorizer.super_users.contains(ANONYMOUS) && !open.is_empty() {
         warn(SUPER_USERS, format!("any client of {open} is {ANONYMOUS} and has full access, regardless of ACLs"));
     }
+    // A controller gets the groups with each forwarded request.
+    let sees_groups = raw.settings.keys().any(|key| key.ends_with(GROUPS_CLAIM) && raw.is_set(key))
+        || raw.value("process.roles").is_some_and(|roles| !roles.contains("broker"));
     for user in &authorizer.super_users {
-        if !user.starts_with("User:") || user.matches("User:").count() > 1 {
+        let is_group = user.starts_with("Group:") && user.matches("Group:").count() == 1 && !user.contains("User:");
+        if is_group {
+            if !sees_groups {
+                warn(SUPER_USERS, format!("no principal matches `{user}` without {GROUPS_CLAIM}"));
+            }
+        } else if !user.starts_with("User:") || user.matches("User:").count() > 1 {
             warn(SUPER_USERS, format!("no principal matches `{user}`; expected User:NAME;User:NAME"));
         } else if user.contains("=") && user.contains(", ") && !user.contains("\\, ") {
             warn(SUPER_USERS, format!("no principal matches `{user}`: a subject has no space after its commas"));

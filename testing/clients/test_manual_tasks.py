@@ -21,6 +21,7 @@ TOPICS, SECURITY, CERTIFICATES, REGIONS, COMMANDS = PAGES = "topics.md", "securi
 #: Sections whose examples are not run: the reason.
 NOT_FOLLOWED = {
     (SECURITY, "OAuth"): "needs an identity provider",
+    (SECURITY, "ACLs for groups"): "needs an identity provider; test_group_acls.py uses the same setting",
     (COMMANDS, "Broker"): "names the command; the page's first example runs it",
     (COMMANDS, "Local cluster"): "names the command; test_manual.py runs it",
 }

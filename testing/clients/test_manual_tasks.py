@@ -21,6 +21,7 @@ TOPICS, SECURITY, CERTIFICATES, REGIONS, COMMANDS = PAGES = "topics.md", "securi
 #: Sections whose examples are not run: the reason.
 NOT_FOLLOWED = {
     (SECURITY, "OAuth"): "needs an identity provider",
+    (SECURITY, "ACLs for groups"): "needs an identity provider; test_group_acls.py uses the same setting",
     (COMMANDS, "Broker"): "names the command; the page's first example runs it",
     (COMMANDS, "Local cluster"): "names the command; test_manual.py runs it",
 }
@@ -108,6 +109,15 @@ def test_topics(network, page):
 
     terminal.run("null")
     assert [(it["key"], it["value"]) for it in records(host, "users")] == [("alice", None)]
+
+
+@follows(TOPICS, "Topic policies")
+def test_topic_policies(network, page):
+    host, terminal = with_broker(network, page)
+    terminal.run("topic.policy")
+    host.run("ringlog topics create shop.orders")
+    for words, rule in [("orders", "name.pattern"), ("shop.a --partitions 51", "max.partitions"), ("shop.a --config retention.ms=-1", "configs")]:
+        assert f"Violation of topic.policy.{rule}" in terminal.type(f"ringlog topics create {words} 2>&1", code=1)
 
 
 @follows(TOPICS, "Produce and consume", "Consumer groups")

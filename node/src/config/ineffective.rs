@@ -49,8 +49,13 @@ const SECURITY_ENABLING_KEYS: &[&str] =
     &["sasl.enabled.mechanisms", CLIENT_AUTH, "ssl.keystore.key", "ssl.keystore.location"];
 
 /// Prefixes of the keys by which a listener validates OAuth tokens.
-const OAUTH_VALIDATOR_PREFIXES: &[&str] =
-    &["sasl.oauthbearer.clock.", "sasl.oauthbearer.expected.", "sasl.oauthbearer.jwks.", "sasl.oauthbearer.sub."];
+const OAUTH_VALIDATOR_PREFIXES: &[&str] = &[
+    "sasl.oauthbearer.clock.",
+    "sasl.oauthbearer.expected.",
+    "sasl.oauthbearer.groups.",
+    "sasl.oauthbearer.jwks.",
+    "sasl.oauthbearer.sub.",
+];
 
 /// Prefixes of the keys that only a broker reads. Controllers read the defaults for topics and the bounds of group
 /// configurations too.
@@ -85,8 +90,14 @@ const BROKER_ONLY_PREFIXES: &[&str] = &[
 const TIERING_PREFIXES: &[&str] = &["follower.fetch.last.tiered.", "log.local.retention.", "log.remote.", "remote."];
 
 /// Prefixes of the keys that only a controller reads.
-const CONTROLLER_ONLY_PREFIXES: &[&str] =
-    &["auto.leader.rebalance.", "balancer.", "broker.session.", "controller.quorum.auto.join.", "leader.imbalance."];
+const CONTROLLER_ONLY_PREFIXES: &[&str] = &[
+    "auto.leader.rebalance.",
+    "balancer.",
+    "broker.session.",
+    "controller.quorum.auto.join.",
+    "leader.imbalance.",
+    "topic.policy.",
+];
 
 /// Keys that Kafka defines without a minimum, and that are read as unsigned numbers.
 const UNSIGNED: &[&str] = &[

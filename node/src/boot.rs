@@ -105,6 +105,7 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let bucket = ConfiguredBucket::open(&loaded).map_err(io::Error::other).map_err(system("use the bucket"))?;
     let (mut config, is_controller_optional) = complete_config(args, loaded, unlocked_log.as_ref())?;
     notice::log_all(&config.notices);
+    crate::kerberos::check(&config).map_err(system("use Kerberos"))?;
     let reloader = CredentialReloader::start(&config.security, &config.statics).map_err(system("start a thread"))?;
     let monitoring = metrics::start(&config, reloader.clone()).map_err(system("start a thread"))?;
 

@@ -47,6 +47,7 @@ pub fn main() -> ExitCode {
         }
         Err(error) => error.exit(),
     };
+    sys::adopt_krb5_config();
     if matches!(command, Command::Start(_) | Command::Script(_) | Command::Gateway(_)) {
         sys::reserve_descriptors();
     }

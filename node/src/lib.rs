@@ -25,6 +25,7 @@ mod initial_topics;
 mod initial_users;
 mod journal_dirs;
 mod kafka_bootstrap;
+mod kerberos;
 mod lifecycle;
 mod log_throttle;
 pub mod logging;

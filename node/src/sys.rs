@@ -170,6 +170,17 @@ pub fn spawn_without_signals(name: &str, work: impl FnOnce() + Send + 'static) -
     spawned.map(drop)
 }
 
+/// Gives the GSSAPI library the `krb5.conf` that `KAFKA_OPTS` names for Java. Call it before a thread starts;
+/// afterwards it does nothing.
+pub(crate) fn adopt_krb5_config() {
+    if let Some(path) = security::internal::kerberos::jvm_properties().get("java.security.krb5.conf")
+        && std::fs::read_dir("/proc/self/task").is_ok_and(|threads| threads.count() == 1)
+    {
+        // SAFETY: the process has no other thread that could read the environment.
+        unsafe { std::env::set_var("KRB5_CONFIG", path) };
+    }
+}
+
 /// The machine's hostname, if `/proc` has it.
 pub(crate) fn hostname() -> Option<String> {
     std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned())

@@ -48,7 +48,7 @@ const TRANSPORTS_NAMED_IN: &str = "node/src/transports/";
 const LATER: &[&str] = &["TODO", "FIXME", "XXX"];
 const UNSAFE: &str = "unsafe {";
 
-/// The drivers, the buffer type, the mailbox; and outside the engine only what has no shard: boot and signals, the
+/// The drivers, the buffer type, the mailbox; and outside the engine only what has no shard: boot and signals, GSSAPI, the
 /// counting allocators of tests, the rigs' power cuts, and the devices of the bench's emulated WAN link.
 const UNSAFE_LIVES_IN: &[&str] = &[
     "engine/src/io/",
@@ -57,6 +57,7 @@ const UNSAFE_LIVES_IN: &[&str] = &[
     "engine/src/shard/",
     "engine/tests/",
     "kafka/protocol/tests/",
+    "kafka/security/src/kerberos/library.rs",
     "schema-registry/registry/src/tests/counting.rs",
     "testing/skips/src/probes.rs",
     "node/src/sys.rs",

@@ -272,6 +272,12 @@ pub const LOGIN_MS: u64 = 30_000;
 /// The minimum interval between re-authentications on one connection, in milliseconds, as in Kafka.
 pub const RELOGIN_MS_MIN: u64 = 1_000;
 
+/// How often a shard polls for the result of a Kerberos worker thread, while it awaits one.
+pub(crate) const KERBEROS_POLL_MS: u64 = 2;
+
+/// The most requests of a connection that wait for the verification of its Kerberos token.
+pub(crate) const HELD_FRAMES_MAX: usize = 64;
+
 /// The wrong passwords allowed per minute for one user from one address. Beyond that, each response is delayed by
 /// [`GUESS_DELAY_MS`].
 pub const GUESSES_FREE: u32 = 10;

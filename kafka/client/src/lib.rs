@@ -301,12 +301,15 @@ impl Client {
     }
 }
 
-/// Reports a connection attempt that needs an OAuth token, or whose timeout was raised. Otherwise the error comes soon
+/// Reports a connection attempt that needs an OAuth token or a Kerberos ticket, or whose timeout was raised. Otherwise the error comes soon
 /// enough.
 fn connect_progress(settings: &Settings, way: &Transport, addresses: &[Address]) -> Option<Progress> {
-    let needs_token = way.protection.login.as_ref().is_some_and(|it| it.mechanism() == Mechanism::Bearer);
-    (needs_token || settings.connect_timeout > Settings::default().connect_timeout).then(|| {
-        let token = if needs_token { "an OAuth token and " } else { "" };
+    let token = match &way.protection.login {
+        Some(login) if login.is_kerberos() => "a Kerberos ticket and ",
+        Some(login) if login.mechanism() == Mechanism::Bearer => "an OAuth token and ",
+        _ => "",
+    };
+    (!token.is_empty() || settings.connect_timeout > Settings::default().connect_timeout).then(|| {
         Progress::begin(settings.signs, format!("waiting for {token}a connection to {}", text::joined(addresses, ",")))
     })
 }

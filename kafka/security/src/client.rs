@@ -43,6 +43,7 @@ impl Protection {
         let tls = self.tls.as_ref().map(|tls| tls.begin(host)).transpose().map_err(refusal)?;
         let mut stream = Stream {
             socket,
+            host: host.to_owned(),
             tls,
             room: Vec::new(),
             plain: Vec::new(),
@@ -66,6 +67,7 @@ impl Protection {
 pub struct Stream {
     /// Exposed for setting timeouts and for writing the output of [`Stream::seal`].
     pub socket: TcpStream,
+    host: String,
     tls: Option<ClientSession>,
     /// The buffer for socket reads.
     room: Vec<u8>,
@@ -113,7 +115,7 @@ impl Stream {
         }
 
         credentials.refresh().map_err(refusal)?;
-        let (mut login, mut frame) = Login::begin(credentials);
+        let (mut login, mut frame) = Login::begin_at(credentials, &self.host);
         loop {
             self.send(frame)?;
             match login.answered(&Incoming::new(ANSWER_BYTES_MAX).read(self)?).map_err(refusal)? {

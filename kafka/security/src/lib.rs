@@ -13,6 +13,7 @@ pub mod tls;
 
 mod compat;
 mod http;
+mod kerberos;
 
 use aws_lc_rs::{constant_time, digest, hmac};
 // A dependency only for its features; see Cargo.toml.
@@ -27,6 +28,13 @@ pub use settings::{Keys, SettingError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::http::http_agent;
+
+    /// SASL/GSSAPI for a node.
+    pub mod kerberos {
+        pub use crate::kerberos::{
+            Acceptor, AcceptorConfig, Exchange, Job, LoginStep, MECHANISM, Outcome, Workers, jvm_properties,
+        };
+    }
 }
 
 /// A value that is redacted in logs.

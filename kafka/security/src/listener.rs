@@ -79,7 +79,7 @@ pub struct ListenerSecurity {
     pub certificates: Certificates,
     /// Maps a certificate's subject to a principal.
     pub rules: MappingRules,
-    /// The enabled SASL mechanisms; at least one if the protocol uses SASL.
+    /// The enabled SASL mechanisms, except GSSAPI. With SASL, it is empty only if GSSAPI is enabled.
     pub offers: Vec<Offer>,
 }
 

@@ -122,6 +122,7 @@ fn broker_settings(
     }
 
     config.security.fill(&mut broker.security);
+    broker.security.kerberos = crate::kerberos::start(config).map_err(super::system("use Kerberos"))?;
     broker.security.region_login = Security::region_login(&broker.statics)
         .map_err(|error| io::Error::other(error.why))
         .map_err(system("read region.sasl.jaas.config"))?;

@@ -226,12 +226,12 @@ impl Environment {
         self.is_container
     }
 
-    pub(super) fn jaas_file(&self) -> Option<&Path> {
+    pub(crate) fn jaas_file(&self) -> Option<&Path> {
         let path = self.system_properties.get("java.security.auth.login.config")?;
         Some(Path::new(path.trim_matches(['"', '\'', '=']).trim_start_matches("file:")))
     }
 
-    pub(super) fn system_properties(&self) -> &Values {
+    pub(crate) fn system_properties(&self) -> &Values {
         &self.system_properties
     }
 

@@ -10,12 +10,14 @@ use broker::config::value::words_of;
 use broker::internal::REMOTE_STORAGE_URL;
 use broker::metadata::region;
 use broker::settings::ClusterSettings;
-use security::ListenerSecurity;
+use security::internal::kerberos::{self, AcceptorConfig};
 use security::listener::Certificates;
 use security::sasl::{Mechanism, jaas};
+use security::{Keys, ListenerSecurity};
 use std::path::{self, PathBuf};
 
 const JAAS: &str = "as in Kafka, a broker reads it only as listener.name.NAME.MECHANISM.sasl.jaas.config";
+const KERBEROS_PREFIX: &str = "sasl.kerberos.";
 const CLIENT_AUTH: &str = "ssl.client.auth";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const QUIC_SUITES: [&str; 3] = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
@@ -225,6 +227,12 @@ impl Node<'_> {
             "sasl.server.max.receive.size" => Some("it is read only without a listener's prefix".to_owned()),
             _ if lacks_validator(listener, base) => Some(format!("{name} does not enable OAUTHBEARER")),
             jaas::KEY if mechanism.is_none() => Some(JAAS.to_owned()),
+            _ if base.starts_with(KERBEROS_PREFIX) && mechanism.is_some() => {
+                Some("as in Kafka, it is read only without a mechanism's prefix".to_owned())
+            }
+            _ if base.starts_with(KERBEROS_PREFIX) || mechanism.is_some_and(is_kerberos) => {
+                (!self.may_use_kerberos(&name)).then(|| format!("GSSAPI is not in sasl.enabled.mechanisms of {name}"))
+            }
             _ => {
                 let word = mechanism?;
                 let Some(mechanism) = Mechanism::named(word) else {
@@ -260,6 +268,10 @@ impl Node<'_> {
                 .then(|| format!("no listener requests client certificates; see {CLIENT_AUTH}")),
             _ if listeners.clone().all(|(_, it)| lacks_validator(it, key)) => {
                 Some("no listener enables OAUTHBEARER".to_owned())
+            }
+            _ if key.starts_with(KERBEROS_PREFIX) && !self.raw.value(REGION_MECHANISM).is_some_and(is_kerberos) => {
+                let is_used = listeners.any(|(name, it)| it.protocol.has_sasl() && self.may_use_kerberos(name));
+                (!is_used).then(|| "no listener enables GSSAPI".to_owned())
             }
             _ if key.starts_with("ssl.") => {
                 let has_tls = listeners.any(|(name, it)| it.protocol.has_tls() || self.has_quic(name, key));
@@ -318,6 +330,15 @@ impl Node<'_> {
         }
     }
 
+    /// Whether this listener enables GSSAPI, or the node authenticates to other nodes with it.
+    fn may_use_kerberos(&self, name: &str) -> bool {
+        let values = self.raw.values();
+        let keys = Keys::of_listener(&values, name);
+        let is_of_controllers = self.cluster.is_some_and(|it| it.controller_listener_name == name);
+        let key = format!("sasl.mechanism.{}.protocol", if is_of_controllers { "controller" } else { "inter.broker" });
+        AcceptorConfig::is_enabled(keys) || self.is_link(name) && keys.get(&key).is_none_or(is_kerberos)
+    }
+
     /// Whether nodes connect to each other on this listener.
     fn is_link(&self, name: &str) -> bool {
         self.cluster.is_some_and(|it| it.inter_broker_listener_name == name || it.controller_listener_name == name)
@@ -334,6 +355,10 @@ impl Node<'_> {
         let for_clients = self.raw.transports.quic && self.listeners.iter().any(|it| it.name == name);
         for_clients || (self.raw.has_quic_links() && self.is_link(name) && key != CLIENT_AUTH)
     }
+}
+
+fn is_kerberos(mechanism: &str) -> bool {
+    mechanism.eq_ignore_ascii_case(kerberos::MECHANISM)
 }
 
 /// Whether the key is about validating OAuth tokens, and the listener validates none.

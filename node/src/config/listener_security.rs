@@ -149,13 +149,6 @@ pub(super) fn plan(
             Some(cluster) if cluster.inter_broker_listener_name == name => Some("sasl.mechanism.inter.broker.protocol"),
             _ => None,
         };
-        let read_jaas = |path: &Path| {
-            let unreadable =
-                |error| ConfigError::Read { path: path.to_owned(), error, hint: "KAFKA_OPTS names it".to_owned() };
-            let text =
-                |bytes: Vec<u8>| client::input::decode(&bytes).map(|it| String::from_utf8_lossy(&it).into_owned());
-            std::fs::read(path).and_then(text).map_err(unreadable)
-        };
         let jaas = environment.jaas_file().filter(|_| protocol.has_sasl()).map(read_jaas).transpose()?;
         let mut read = || -> Result<(), SettingError> {
             let has_tls =
@@ -211,6 +204,13 @@ pub(super) fn plan(
     notices.extend(warnings.into_iter().map(|SettingError { key, why }| raw.warning(&key, why)));
     warn_about_authorizer_settings(raw, &SecuritySettings::new(&values), &security, notices);
     Ok(security)
+}
+
+/// Reads the JAAS file that `KAFKA_OPTS` names.
+pub(crate) fn read_jaas(path: &Path) -> Result<String, ConfigError> {
+    let unreadable = |error| ConfigError::Read { path: path.to_owned(), error, hint: "KAFKA_OPTS names it".to_owned() };
+    let text = |bytes: Vec<u8>| client::input::decode(&bytes).map(|it| String::from_utf8_lossy(&it).into_owned());
+    std::fs::read(path).and_then(text).map_err(unreadable)
 }
 
 /// Refuses keys for a listener that no node can have. The same file may be given to nodes with other listeners.

@@ -6,7 +6,7 @@
 use super::context::Outbound;
 use super::{ClusterEffect, Destination, LinkId};
 use crate::io::Timer;
-use crate::limits::RELOGIN_MS_MIN;
+use crate::limits::{KERBEROS_POLL_MS, RELOGIN_MS_MIN};
 use crate::replication::wan::Queue;
 use crate::settings::BrokerSettings;
 use crate::store::Chunk;
@@ -17,6 +17,7 @@ use protocol::messages::describe_quorum::{DescribeQuorumRequest, PartitionData, 
 use protocol::{ApiKey, DecodeError, EncodeError, Reader, VersionRange, Writer};
 use raft::Address;
 use rustc_hash::FxHashMap;
+use security::internal::kerberos::{Job, LoginStep, Workers};
 use security::sasl::client::{Credentials, Login, Progress};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -243,6 +244,9 @@ pub(crate) struct Links<P, C> {
     credentials: [Option<Arc<Credentials>>; 2],
     /// The SASL credentials for another region, if they differ.
     region_credentials: Option<Arc<Credentials>>,
+    kerberos: Option<Arc<Workers>>,
+    /// The links whose next SASL message a Kerberos worker is creating.
+    login_steps: BTreeMap<LinkId, Job<LoginStep>>,
     by_id: BTreeMap<LinkId, Link<P>>,
     next_id: u64,
     failing: BTreeMap<Address, Failing>,
@@ -263,6 +267,8 @@ impl<P, C: Chunk> Links<P, C> {
             client_id: format!("ringlog-{}", settings.node_id),
             credentials: [settings.security.broker_login.clone(), settings.security.controller_login.clone()],
             region_credentials: settings.security.region_login.clone(),
+            kerberos: settings.security.kerberos.clone(),
+            login_steps: BTreeMap::new(),
             by_id: BTreeMap::new(),
             next_id: 0,
             failing: BTreeMap::new(),
@@ -349,7 +355,7 @@ impl<P, C: Chunk> Links<P, C> {
             self.failing.remove(&link.to);
             return self.send(id);
         };
-        let (login, frame) = Login::begin(credentials);
+        let (login, frame) = Login::begin_at(credentials, &link.to.host);
         (link.login, link.reauthenticate_ms) = (Some(login), None);
         self.effects.push_back(ClusterEffect::Send(id, frame));
     }
@@ -365,19 +371,13 @@ impl<P, C: Chunk> Links<P, C> {
             self.authenticate(id);
             self.record_handshake(id, now_ms);
         } else if let Some(login) = link.login.as_mut().filter(|_| link.sent.is_empty()) {
-            match login.answered(frame) {
-                Ok(Progress::Send(frame)) => self.effects.push_back(ClusterEffect::Send(id, frame)),
-                Ok(Progress::Done { renew_after_ms }) => {
-                    (link.login, link.reauthenticate_ms) =
-                        (None, renew_after_ms.map(|ms| now_ms.saturating_add(ms.max(RELOGIN_MS_MIN))));
-                    self.failing.remove(&link.to);
-                    self.record_handshake(id, now_ms);
-                    self.send(id);
-                }
-                Err(why) => {
-                    self.handle_closed(id, &io::Error::other(format!("SASL authentication failed: {why}")), now_ms)
-                }
-            }
+            let progress = match &self.kerberos {
+                _ if !login.blocks() => login.answered(frame),
+                Some(_) if self.login_steps.contains_key(&id) => Err("it responds without a request".to_owned()),
+                Some(workers) => return drop(self.login_steps.insert(id, workers.answer(login.clone(), frame))),
+                None => Err("this node has not started its Kerberos threads".to_owned()),
+            };
+            self.continue_login(id, progress, now_ms);
         } else if let Some(Ok(body)) = link.sent.front().map(|(request, ..)| request.body(frame))
             && let Some((request, purpose, _)) = link.sent.pop_front()
         {
@@ -385,6 +385,39 @@ impl<P, C: Chunk> Links<P, C> {
                 .push_back((purpose, Outcome(Ok((request, frame.slice(frame.len() - body.len()..frame.len()))))));
         } else {
             self.handle_closed(id, &io::Error::other("its response is not valid Kafka protocol"), now_ms);
+        }
+    }
+
+    fn continue_login(&mut self, id: LinkId, progress: Result<Progress, String>, now_ms: u64) {
+        let Some(link) = self.by_id.get_mut(&id) else { return };
+        match progress {
+            Ok(Progress::Send(frame)) => self.effects.push_back(ClusterEffect::Send(id, frame)),
+            Ok(Progress::Done { renew_after_ms }) => {
+                (link.login, link.reauthenticate_ms) =
+                    (None, renew_after_ms.map(|ms| now_ms.saturating_add(ms.max(RELOGIN_MS_MIN))));
+                self.failing.remove(&link.to);
+                self.record_handshake(id, now_ms);
+                self.send(id);
+            }
+            Err(why) => self.handle_closed(id, &io::Error::other(format!("SASL authentication failed: {why}")), now_ms),
+        }
+    }
+
+    /// Continues the logins for which a Kerberos worker has a result.
+    #[cold]
+    fn poll_login_steps(&mut self, timer: &mut Timer) {
+        for (id, job) in std::mem::take(&mut self.login_steps) {
+            let Some(link) = self.by_id.get_mut(&id) else { continue };
+            let Some(step) = job.poll() else {
+                timer.after(KERBEROS_POLL_MS);
+                self.login_steps.insert(id, job);
+                continue;
+            };
+            let progress = step.map(|(login, progress)| {
+                link.login = Some(login);
+                progress
+            });
+            self.continue_login(id, progress, timer.now_ms);
         }
     }
 
@@ -443,17 +476,20 @@ impl<P, C: Chunk> Links<P, C> {
     /// Re-authenticates where a SASL session is about to expire, and closes the connections on which a response is
     /// overdue.
     pub(crate) fn expire(&mut self, timer: &mut Timer) {
+        if !self.login_steps.is_empty() {
+            self.poll_login_steps(timer);
+        }
         let expiring = self.by_id.iter().filter(|(_, link)| link.reauthenticate_ms.is_some_and(|ms| timer.is_due(ms)));
         expiring.map(|(id, _)| *id).collect::<Vec<_>>().into_iter().for_each(|id| self.authenticate(id));
         let overdue = self.by_id.iter().filter(|(_, link)| {
             link.unsent.iter().map(|it| it.2).chain(link.sent.iter().map(|it| it.2)).any(|ms| timer.is_due(ms))
         });
         for id in overdue.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.handle_closed(
-                id,
-                &io::Error::new(io::ErrorKind::TimedOut, "it does not respond in time"),
-                timer.now_ms,
-            );
+            let error = match self.login_steps.remove(&id) {
+                Some(_) => io::Error::new(io::ErrorKind::NotFound, "the KDC has not issued a Kerberos ticket in time"),
+                None => io::Error::new(io::ErrorKind::TimedOut, "it does not respond in time"),
+            };
+            self.handle_closed(id, &error, timer.now_ms);
         }
     }
 

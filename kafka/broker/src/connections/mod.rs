@@ -143,6 +143,8 @@ pub(crate) struct Connections {
     pub(crate) broker_left_ms: Option<u64>,
     /// When to check each connection for a stalled transaction. A connection has at most one entry.
     pub(crate) stall_checks: BTreeSet<(u64, ConnId)>,
+    /// The connections whose Kerberos token is with a worker. While there are any, [`ConnTimer::PollKerberos`] is set.
+    pub(crate) verifying: Vec<ConnId>,
 }
 
 impl Connections {
@@ -169,6 +171,8 @@ impl Connections {
 pub(crate) enum ConnTimer {
     /// The connection is read again.
     Unmute,
+    /// The results for [`Connections::verifying`] are polled.
+    PollKerberos,
     /// The connection is closed for this reason, optionally after a last response, given by its sequence number and frame.
     Close(String, Option<(u64, Vec<u8>)>),
 }

@@ -68,7 +68,10 @@ impl Connections {
                 refusal = Some("the client presented no certificate, and ssl.client.auth is required".to_owned());
             }
             (Some(it), _) if it.protocol.has_sasl() => {
-                auth = Some(Authentication::new(Arc::clone(it), SaslState::Handshake, Some(cx.now.mono_ms + LOGIN_MS)));
+                let mut login =
+                    Authentication::new(Arc::clone(it), SaslState::Handshake, Some(cx.now.mono_ms + LOGIN_MS));
+                login.kerberos = settings.security.kerberos.as_ref().and_then(|workers| workers.acceptor(name));
+                auth = Some(login);
                 let timeout = ConnTimer::Close(format!("it did not authenticate on {name} within {LOGIN_MS} ms"), None);
                 self.timers.insert((cx.now.mono_ms + LOGIN_MS, conn), timeout);
                 cx.control(conn, Control::FrameBytesMax(Some(settings.security.login_bytes_max)));
@@ -115,14 +118,28 @@ impl Connections {
             return None;
         };
 
-        let (offer, is_first) = (&auth.listener.offers[auth.offer_index], auth.deadline_ms.is_some());
+        let offer = &auth.listener.offers[auth.offer_index];
         let mut users = KnownUsers {
             image: cx.image,
             state: cx.scram,
             is_on_controller_listener: client.is_on_controller_listener,
             now: cx.now,
         };
-        let step = match exchange.step(offer, message, cx.now.wall_ms, &mut users) {
+        let step = exchange.step(offer, message, cx.now.wall_ms, &mut users);
+        self.apply_step(cx, conn, step, is_raw)
+    }
+
+    /// Applies a mechanism's verdict to the connection. Returns as [`Connections::authenticate`] does.
+    pub(super) fn apply_step(
+        &mut self,
+        cx: &mut Context<'_, impl Chunk>,
+        conn: ConnId,
+        step: Step,
+        is_raw: bool,
+    ) -> Option<(SaslAuthenticateResponse<'static>, Option<Failure>)> {
+        let Conn { auth: Some(auth), client, .. } = self.by_id.get_mut(&conn)? else { return None };
+        let ((mechanism, reauth_ms), is_first) = (auth.chosen(), auth.deadline_ms.is_some());
+        let step = match step {
             Step::Proven(_, Proven { name, .. }) if !is_first && client.principal() != format!("User:{name}") => {
                 let (old, new) = (client.principal().replacen(':', ".", 1), printable(&name));
                 let why = format!("Cannot change principals during re-authentication from {old}: User.{new}");
@@ -136,8 +153,8 @@ impl Connections {
         let mut delay_ms = cx.settings.security.refusal_delay_ms;
         match step {
             Step::Unready => {
-                let why = match offer.mechanism() {
-                    Mechanism::Bearer => {
+                let why = match Mechanism::named(mechanism) {
+                    Some(Mechanism::Bearer) => {
                         "the OAUTHBEARER provider's JWKS has not been loaded yet, or is older than the token's key"
                     }
                     _ if cx.image.cluster_id().is_none() => "this node has not loaded its SCRAM users yet",
@@ -156,8 +173,7 @@ impl Connections {
                 if is_guessing && delay_ms > 0 {
                     delay_ms = delay_ms.max(GUESS_DELAY_MS);
                 }
-                let (during, mechanism) =
-                    (if is_first { "authentication" } else { "re-authentication" }, offer.mechanism().name());
+                let during = if is_first { "authentication" } else { "re-authentication" };
                 let general = || {
                     format!(
                         "Authentication failed during {during} due to invalid credentials with SASL mechanism {mechanism}"
@@ -170,7 +186,7 @@ impl Connections {
             Step::Proven(message, Proven { name, expires_ms, by_token }) => {
                 // A lifetime of 0 would mean that the session never expires.
                 let remaining_ms = expires_ms.map(|ms| ms.saturating_sub(cx.now.wall_ms).max(1).unsigned_abs());
-                let lifetime_ms = remaining_ms.into_iter().chain(offer.reauth_ms).min();
+                let lifetime_ms = remaining_ms.into_iter().chain(reauth_ms).min();
                 (auth.state, auth.session_expiry_ms) =
                     (SaslState::Complete, lifetime_ms.map(|ms| cx.now.mono_ms.saturating_add(ms)));
                 (response.auth_bytes, response.session_lifetime_ms) =
@@ -188,7 +204,7 @@ impl Connections {
     }
 
     /// Sends the response and closes the connection after a delay, which slows down password guessing.
-    fn fail_authentication(
+    pub(super) fn fail_authentication(
         &mut self,
         cx: &mut Context<'_, impl Chunk>,
         conn: ConnId,
@@ -212,6 +228,8 @@ impl<S: Storage> Broker<S> {
             SaslState::Authenticate { ref exchange, .. } => {
                 exchange.failure().unwrap_or("it did not complete authentication").to_owned()
             }
+            SaslState::Kerberos { is_raw: true, .. } => return self.verify_kerberos_token(origin, None, &frame),
+            SaslState::Kerberos { .. } | SaslState::Verifying(_) => "it did not complete authentication".to_owned(),
             SaslState::Complete => {
                 marks::reached!("access: a request arrived on an expired SASL session");
                 "its session has expired (connections.max.reauth.ms, or its token), and it has not re-authenticated"
@@ -226,7 +244,8 @@ impl<S: Storage> Broker<S> {
         };
 
         let awaits_handshake = is_first && matches!(auth.state, SaslState::Handshake);
-        let is_in_exchange = is_first && matches!(auth.state, SaslState::Authenticate { .. });
+        let is_in_exchange =
+            is_first && matches!(auth.state, SaslState::Authenticate { .. } | SaslState::Kerberos { .. });
         let reason = match Request::decode(origin, client, frame) {
             Ok(request) => match request.header.key {
                 ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return self.serve_request(&request),
@@ -258,6 +277,17 @@ impl<S: Storage> Broker<S> {
     pub(super) fn handle_sasl_message(&mut self, origin: Origin, header: Option<&Header>, message: &[u8]) {
         let step = self.connections.authenticate(connection_context!(self), origin.conn, message);
         let Some((response, failure)) = step else { return };
+        self.send_sasl_response(origin, header, &response, failure);
+    }
+
+    /// Sends the response to a token, which is raw if there is no `header`.
+    pub(super) fn send_sasl_response(
+        &mut self,
+        origin: Origin,
+        header: Option<&Header>,
+        response: &SaslAuthenticateResponse<'_>,
+        failure: Option<Failure>,
+    ) {
         match (header, failure) {
             (Some(header), failure) => {
                 self.respond_to_sasl(origin, header, failure, |w| response.encode(w, header.version))

@@ -359,7 +359,9 @@ impl<S: Storage> Broker<S> {
             }
         }
 
-        self.connections.handle_timers(connection_context!(self));
+        if self.connections.handle_timers(connection_context!(self)) {
+            self.poll_kerberos_logins();
+        }
         self.audit.handle_timers(self.now.mono_ms);
 
         self.partitions.evict_producers(self.now);

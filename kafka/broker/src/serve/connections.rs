@@ -98,12 +98,14 @@ impl Connections {
         cx.control(conn, Control::Mute(true));
     }
 
-    /// Runs the expired timers of connections.
-    pub(super) fn handle_timers(&mut self, cx: &mut Context<'_, impl Chunk>) {
+    /// Runs the expired timers of connections. Returns whether the Kerberos logins have to be polled.
+    pub(super) fn handle_timers(&mut self, cx: &mut Context<'_, impl Chunk>) -> bool {
         self.close_stalled(cx);
+        let mut is_poll_due = false;
         while let Some(entry) = self.timers.first_entry().filter(|entry| entry.key().0 <= cx.now.mono_ms) {
             match entry.remove_entry() {
                 ((_, conn), ConnTimer::Unmute) => self.unmute(cx, conn),
+                (_, ConnTimer::PollKerberos) => is_poll_due = true,
                 ((_, conn), ConnTimer::Close(reason, response)) => {
                     let Some(connection) = self.by_id.get_mut(&conn) else { continue };
                     connection.auth = Some(Authentication::new(Arc::default(), SaslState::Failed, None));
@@ -116,5 +118,6 @@ impl Connections {
                 }
             }
         }
+        is_poll_due
     }
 }

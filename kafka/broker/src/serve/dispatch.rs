@@ -24,7 +24,7 @@ impl<S: Storage> Broker<S> {
         let (origin, client, bytes) = (Origin { shard: self.shard, conn, seq }, connection.client.clone(), &frame[..]);
         connection.note_request(seq, bytes, self.request_clock_us);
         if !connection.is_authenticated(self.now) {
-            return self.receive_unauthenticated_frame(origin, client, frame);
+            return self.receive_frame_before_login(origin, client, frame);
         }
 
         let (decoded, size) = (connection.header_cache.decode(bytes), bytes.len());

@@ -10,7 +10,7 @@
 //!
 //! | Concern | Modules |
 //! |---|---|
-//! | Connections | `connections`, `authentication`, `scram_users`, `throttle` |
+//! | Connections | `connections`, `authentication`, `kerberos_logins`, `scram_users`, `throttle` |
 //! | Coordinators | `coordinators`, `groups`, `transactions`, `share_state`, `queries` |
 //! | Metadata | `controller_host` changes it; `apply_metadata` applies it to this shard |
 //! | Other nodes | `cluster` drives the quorum, forwarding and the replica fetchers |
@@ -34,6 +34,7 @@ pub(crate) mod groups;
 mod hanging_transactions;
 pub(crate) mod host;
 pub mod idle_fetches;
+mod kerberos_logins;
 mod keystores;
 mod local_configs;
 pub(crate) mod log_dirs;

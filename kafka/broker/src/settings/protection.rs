@@ -5,6 +5,7 @@ use crate::config::Values;
 use crate::quota::Meters;
 use protocol::btree::CollectBTree;
 use security::acl::Authorizer;
+use security::internal::kerberos::Workers;
 use security::sasl::client::Credentials;
 use security::sasl::scram::{Credential, Salted};
 use security::{ListenerSecurity, Protocol, Secret};
@@ -38,6 +39,9 @@ pub struct SecuritySettings {
     pub node_user: Option<(String, Salted)>,
     /// The credentials for another region, if they differ from those for this cluster's brokers.
     pub region_login: Option<Arc<Credentials>>,
+    /// The threads for GSSAPI, if a listener or one of the logins uses it.
+    #[doc(hidden)]
+    pub kerberos: Option<Arc<Workers>>,
     /// The users from `format --add-scram`. They are written to the metadata if it has no user.
     pub first_users: Vec<(String, Salted)>,
     /// The SCRAM credentials that Kafka's `format` left for an empty log, by user and mechanism.
@@ -81,6 +85,7 @@ impl SecuritySettings {
             controller_login: None,
             node_user: None,
             region_login: None,
+            kerberos: None,
             first_users: Vec::new(),
             kafkas_first_users: BTreeMap::new(),
             door: Arc::default(),

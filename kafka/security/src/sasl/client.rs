@@ -6,6 +6,7 @@ use super::jaas::{self, Options};
 use super::proxy::Proxy;
 use super::scram::{Challenge, First, Hash, ITERATIONS, Salted, WORD_LEN};
 use super::{Mechanism, SPOKEN};
+use crate::kerberos::{self, Context, Initiator};
 use crate::settings::{Keys, SettingError};
 use crate::{Secret, is_same, printable};
 use protocol::client::{Api, InFlight};
@@ -39,6 +40,7 @@ enum Proof {
         salted: Mutex<Option<Salted>>,
     },
     Bearer(TokenSource),
+    Kerberos(Initiator),
     Proxy(Proxy),
 }
 
@@ -62,18 +64,24 @@ impl Credentials {
 
     /// Reads a client's `sasl.mechanism` and `sasl.jaas.config`, or librdkafka's `sasl.username` and `sasl.password`.
     pub fn of_client(keys: Keys<'_>) -> Result<Credentials, SettingError> {
-        let mechanism = keys.get("sasl.mechanism").or(keys.get("sasl.mechanisms")).and_then(Mechanism::named);
-        let mechanism = mechanism.ok_or_else(|| keys.error("sasl.mechanism", SPOKEN))?;
+        let name = keys.get("sasl.mechanism").or(keys.get("sasl.mechanisms"));
+        if let Some(initiator) = Initiator::of_client(keys, name)? {
+            return Ok(Credentials(Proof::Kerberos(initiator)));
+        }
+        let mechanism = name.and_then(Mechanism::named).ok_or_else(|| keys.error("sasl.mechanism", SPOKEN))?;
         let plain = ["username", "password"]
             .into_iter()
             .filter_map(|it| Some((it.to_owned(), keys.get(&format!("sasl.{it}"))?.to_owned())));
-        let options = jaas::of_line(keys, jaas::KEY, mechanism)?.unwrap_or_else(|| plain.collect());
+        let options = jaas::of_line(keys, jaas::KEY, mechanism.module())?.unwrap_or_else(|| plain.collect());
         Credentials::new(keys, mechanism, &options, jaas::KEY)
     }
 
     /// Reads the credentials that a node presents to other nodes, from its own settings for that listener. `key` is the
     /// setting that names the mechanism.
     pub fn of_node(keys: Keys<'_>, key: &str, jaas_file: Option<&str>) -> Result<Credentials, SettingError> {
+        if keys.get(key).is_none_or(|name| name.eq_ignore_ascii_case(kerberos::MECHANISM)) {
+            return Ok(Credentials(Proof::Kerberos(Initiator::of_node(keys, key, jaas_file)?)));
+        }
         let mechanism = keys.get(key).and_then(Mechanism::named).ok_or_else(|| keys.error(key, SPOKEN))?;
         let options = jaas::of_listener(keys, mechanism, jaas_file)?.unwrap_or_default();
         Credentials::new(keys, mechanism, &options, &keys.own_for(mechanism, jaas::KEY))
@@ -99,21 +107,35 @@ impl Credentials {
         }))
     }
 
-    /// The SASL mechanism.
+    /// The SASL mechanism. GSSAPI has no variant and is reported as PLAIN; see [`Credentials::is_kerberos`].
     pub fn mechanism(&self) -> Mechanism {
         match &self.0 {
-            Proof::Plain { .. } => Mechanism::Plain,
+            Proof::Plain { .. } | Proof::Kerberos(_) => Mechanism::Plain,
             Proof::Scram { hash, .. } => Mechanism::Scram(*hash),
             Proof::Proxy(proxy) => proxy.own.as_ref().map_or(Mechanism::Plain, |own| own.mechanism()),
             Proof::Bearer(_) => Mechanism::Bearer,
         }
     }
 
+    /// Whether the mechanism is GSSAPI, with which [`Login::answered`] blocks.
+    pub fn is_kerberos(&self) -> bool {
+        matches!(self.0, Proof::Kerberos(_))
+    }
+
+    /// With GSSAPI, checks the library and the keytab, without contacting the KDC; blocks.
+    pub fn check_kerberos(&self) -> Result<(), String> {
+        if let Proof::Kerberos(initiator) = &self.0 { initiator.check() } else { Ok(()) }
+    }
+
+    fn mechanism_name(&self) -> &'static str {
+        if self.is_kerberos() { kerberos::MECHANISM } else { self.mechanism().name() }
+    }
+
     /// The user name of PLAIN or SCRAM.
     pub fn user(&self) -> Option<&str> {
         match &self.0 {
             Proof::Plain { user, .. } | Proof::Scram { user, .. } => Some(user),
-            Proof::Bearer(_) | Proof::Proxy(_) => None,
+            Proof::Bearer(_) | Proof::Kerberos(_) | Proof::Proxy(_) => None,
         }
     }
 
@@ -143,16 +165,20 @@ pub enum Progress {
 }
 
 /// An authentication in progress. Each request frame gets exactly one response.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Login {
     credentials: Arc<Credentials>,
+    /// The broker's host, which is part of its Kerberos principal.
+    host: String,
     awaits: Awaits,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Awaits {
     Handshake,
     Challenge(First),
+    /// GSSAPI's offer of security layers.
+    Offer(Context),
     /// Exactly this final message.
     End(Secret<String>),
     /// The end of an OAUTHBEARER exchange whose error, kept here, was acknowledged. Only then does a broker log the reason.
@@ -160,18 +186,32 @@ enum Awaits {
 }
 
 impl Login {
-    /// Starts authentication, and returns the first request frame.
+    /// Starts authentication, and returns the first request frame. GSSAPI needs [`Login::begin_at`].
     pub fn begin(credentials: Arc<Credentials>) -> (Login, Vec<u8>) {
-        let first = frame(&SaslHandshakeRequest { mechanism: credentials.mechanism().name().into() });
-        (Login { credentials, awaits: Awaits::Handshake }, first)
+        Login::begin_at(credentials, "")
+    }
+
+    /// As [`Login::begin`], with the broker's host as it was dialled.
+    pub fn begin_at(credentials: Arc<Credentials>, host: &str) -> (Login, Vec<u8>) {
+        let first = frame(&SaslHandshakeRequest { mechanism: credentials.mechanism_name().into() });
+        (Login { credentials, host: host.to_owned(), awaits: Awaits::Handshake }, first)
+    }
+
+    /// Whether [`Login::answered`] would block, in the GSSAPI library.
+    pub fn blocks(&self) -> bool {
+        self.credentials.is_kerberos() && !matches!(self.awaits, Awaits::End(_))
+    }
+
+    /// Whether [`Login::answered`] may wait for the KDC.
+    pub(crate) fn needs_kdc(&self) -> bool {
+        matches!((&self.awaits, &self.credentials.0), (Awaits::Handshake, Proof::Kerberos(it)) if !it.has_ticket(&self.host))
     }
 
     /// Handles a response frame without its length prefix. The error is a message for the operator.
     pub fn answered(&mut self, response: &[u8]) -> Result<Progress, String> {
         let (awaits, message) = match (&self.awaits, &self.credentials.0) {
             (Awaits::Handshake, proof) => {
-                let (response, name) =
-                    (read::<SaslHandshakeRequest<'_>>(response)?, self.credentials.mechanism().name());
+                let (response, name) = (read::<SaslHandshakeRequest<'_>>(response)?, self.credentials.mechanism_name());
                 if response.error_code == ErrorCode::UnsupportedSaslMechanism.code() {
                     return Err(format!(
                         "it does not offer {name}, but {}",
@@ -193,6 +233,10 @@ impl Login {
                         let message = first.header.clone() + &first.bare;
                         (Awaits::Challenge(first), message)
                     }
+                    Proof::Kerberos(initiator) => {
+                        let (token, context) = initiator.first_token(&self.host)?;
+                        return Ok(self.send(Awaits::Offer(context), &token));
+                    }
                     Proof::Proxy(_) => return Err("this connection cannot act for another user".to_owned()),
                 }
             }
@@ -207,6 +251,10 @@ impl Login {
                 let (last, signature) = salted.get_or_insert_with(salt).prove(first, &challenge);
                 (Awaits::End(Secret(signature)), last)
             }
+            (Awaits::Offer(context), _) => {
+                let token = Initiator::last_token(context, &binary_message(response)?.0)?;
+                return Ok(self.send(Awaits::End(Secret::default()), &token));
+            }
             (Awaits::End(expected), proof) => {
                 let (text, lifetime_ms) = message(response)?;
                 if is_same(text.as_bytes(), expected.0.as_bytes()) {
@@ -216,14 +264,19 @@ impl Login {
                 match proof {
                     // RFC 7628, section 3.2.3.
                     Proof::Bearer(_) => (Awaits::Refusal(printable(&text)), "\x01".to_owned()),
+                    Proof::Kerberos(_) => return Err("it continues a complete GSSAPI exchange".to_owned()),
                     _ => return Err("its SCRAM server signature is invalid".to_owned()),
                 }
             }
             (Awaits::Refusal(error), _) => return Err(format!("it refuses the token, and its log says why: {error}")),
             (Awaits::Challenge(_), _) => unreachable!("only SCRAM has a challenge"),
         };
+        Ok(self.send(awaits, message.as_bytes()))
+    }
+
+    fn send(&mut self, awaits: Awaits, message: &[u8]) -> Progress {
         self.awaits = awaits;
-        Ok(Progress::Send(frame(&SaslAuthenticateRequest { auth_bytes: message.as_bytes().into() })))
+        Progress::Send(frame(&SaslAuthenticateRequest { auth_bytes: message.into() }))
     }
 }
 
@@ -243,9 +296,13 @@ fn read<Q: Api>(frame: &[u8]) -> Result<Q::Response<'_>, &'static str> {
 
 /// The server's message, and the session's lifetime.
 fn message(frame: &[u8]) -> Result<(String, i64), String> {
+    binary_message(frame).map(|(bytes, lifetime_ms)| (String::from_utf8_lossy(&bytes).into_owned(), lifetime_ms))
+}
+
+fn binary_message(frame: &[u8]) -> Result<(Vec<u8>, i64), String> {
     let response = read::<SaslAuthenticateRequest<'_>>(frame)?;
     if response.error_code != 0 {
         return Err(printable(response.error_message.as_deref().unwrap_or("SASL authentication failed")));
     }
-    Ok((String::from_utf8_lossy(&response.auth_bytes).into_owned(), response.session_lifetime_ms))
+    Ok((response.auth_bytes.to_vec(), response.session_lifetime_ms))
 }

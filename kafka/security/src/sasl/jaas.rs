@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 
 /// The setting that holds an inline JAAS configuration.
 pub const KEY: &str = "sasl.jaas.config";
-const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
+const FILE_PROPERTY: &str = "java.security.auth.login.config";
+pub(crate) const KERBEROS: &str = "com.sun.security.auth.module.Krb5LoginModule";
 
 /// A login module's options.
 pub type Options = BTreeMap<String, String>;
@@ -65,13 +66,42 @@ pub(super) fn of_listener(
     mechanism: Mechanism,
     file: Option<&str>,
 ) -> Result<Option<Options>, SettingError> {
-    let key = keys.own_for(mechanism, KEY);
-    let Some(file) = file.filter(|_| keys.get(&key).is_none()) else { return of_line(keys, &key, mechanism) };
-    let wrong = |why| SettingError { key: "java.security.auth.login.config".to_owned(), why };
-    let mut sections = sections(file).map_err(wrong)?;
+    of_server(keys, &keys.own_for(mechanism, KEY), mechanism.module(), file)
+}
+
+/// A listener's setting for the login module of GSSAPI.
+pub(crate) fn kerberos_key(keys: Keys<'_>) -> String {
+    keys.own(&format!("gssapi.{KEY}"))
+}
+
+/// As [`of_listener`], for GSSAPI.
+pub(crate) fn of_kerberos_listener(keys: Keys<'_>, file: Option<&str>) -> Result<Option<Options>, SettingError> {
+    of_server(keys, &kerberos_key(keys), KERBEROS, file)
+}
+
+/// Returns the options of a client's Kerberos module, from its setting or else from the JAAS file that the system properties
+/// name; blocks.
+pub(crate) fn of_kerberos_client(keys: Keys<'_>) -> Result<Option<Options>, SettingError> {
+    let Some(path) = keys.system_property(FILE_PROPERTY).filter(|_| keys.get(KEY).is_none()) else {
+        return of_line(keys, KEY, KERBEROS);
+    };
+    let file = std::fs::read_to_string(path.trim_start_matches("file:"))
+        .map_err(|error| SettingError { key: FILE_PROPERTY.to_owned(), why: format!("cannot read {path}: {error}") })?;
+    of_file(keys, &file, &["KafkaClient"], KERBEROS)
+}
+
+fn of_server(keys: Keys<'_>, key: &str, class: &str, file: Option<&str>) -> Result<Option<Options>, SettingError> {
+    let Some(file) = file.filter(|_| keys.get(key).is_none()) else { return of_line(keys, key, class) };
     let own = keys.own("KafkaServer").replacen("listener.name.", "", 1);
-    let modules = sections.remove(&own).or_else(|| sections.remove("KafkaServer")).unwrap_or_default();
-    let Some(mut options) = options(modules, mechanism).map_err(wrong)? else { return Ok(None) };
+    of_file(keys, file, &[&own, "KafkaServer"], class)
+}
+
+/// Returns the options of the login module `class`, from the first of these sections that the file has.
+fn of_file(keys: Keys<'_>, file: &str, names: &[&str], class: &str) -> Result<Option<Options>, SettingError> {
+    let wrong = |why| SettingError { key: FILE_PROPERTY.to_owned(), why };
+    let mut sections = sections(file).map_err(wrong)?;
+    let modules = names.iter().find_map(|name| sections.remove(*name)).unwrap_or_default();
+    let Some(mut options) = options(modules, class).map_err(wrong)? else { return Ok(None) };
     for (option, value) in &mut options {
         *value = expand(value, keys).map_err(|why| wrong(format!("{option}: {why}")))?;
     }
@@ -98,28 +128,26 @@ fn expand(value: &str, keys: Keys<'_>) -> Result<String, &'static str> {
     if expanded.is_empty() && !value.is_empty() { Err("its ${…} placeholder is empty") } else { Ok(expanded) }
 }
 
-/// Returns the options of `mechanism`'s login module from the setting `key`.
-pub(super) fn of_line(keys: Keys<'_>, key: &str, mechanism: Mechanism) -> Result<Option<Options>, SettingError> {
+/// Returns the options of the login module `class` from the setting `key`.
+pub(super) fn of_line(keys: Keys<'_>, key: &str, class: &str) -> Result<Option<Options>, SettingError> {
     let Some(text) = keys.get(key) else { return Ok(None) };
     let modules = line(text).map_err(|why| keys.error(key, why))?;
     // As in Kafka, the class of a line need not be that of its mechanism.
     let first = modules.first().map(|module| module.options.0.clone());
-    Ok(options(modules, mechanism).map_err(|why| keys.error(key, why))?.or(first))
+    Ok(options(modules, class).map_err(|why| keys.error(key, why))?.or(first))
 }
 
-fn options(modules: Vec<Module>, mechanism: Mechanism) -> Result<Option<Options>, String> {
+fn options(modules: Vec<Module>, class: &str) -> Result<Option<Options>, String> {
     let known = [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Bearer].map(Mechanism::module);
     if modules.iter().any(|module| !known.contains(&module.class.as_str()) && module.class != KERBEROS) {
         return Err(format!(
-            "it names a class that is not one of Kafka's, and Java classes cannot be loaded; expected {}",
-            mechanism.module()
+            "it names a class that is not one of Kafka's, and Java classes cannot be loaded; expected {class}"
         ));
     }
-    let mut own =
-        modules.into_iter().filter(|module| module.class == mechanism.module()).map(|module| module.options.0);
+    let mut own = modules.into_iter().filter(|module| module.class == class).map(|module| module.options.0);
     let Some(mut options) = own.next() else { return Ok(None) };
     // Kafka looks a PLAIN user up in all modules, and takes the first that has it.
-    if mechanism == Mechanism::Plain {
+    if class == Mechanism::Plain.module() {
         for (option, value) in own.flatten() {
             options.entry(option).or_insert(value);
         }
@@ -251,7 +279,7 @@ mod tests {
             assert!(error.contains(said) && !error.contains("secret"), "{error}");
         }
         let jndi = line("com.sun.security.auth.module.JndiLoginModule required;").unwrap();
-        assert!(options(jndi, Mechanism::Plain).unwrap_err().contains("Java classes cannot be loaded"));
+        assert!(options(jndi, Mechanism::Plain.module()).unwrap_err().contains("Java classes cannot be loaded"));
     }
 
     fn plain_options(modules: &str) -> Result<Options, String> {

@@ -1,4 +1,6 @@
 //! SASL: PLAIN, SCRAM and OAUTHBEARER. [`server`] and [`client`] are the two sides, without I/O; [`jaas`] reads what configures them.
+//!
+//! GSSAPI blocks, so it is no [`Mechanism`]. A [`client`] can use it, and a node verifies it on threads of its own.
 
 pub mod client;
 pub mod jaas;
@@ -11,7 +13,7 @@ mod bearer;
 
 use scram::Hash;
 
-/// The supported SASL mechanisms.
+/// The SASL mechanisms with passwords or tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
     /// RFC 4616.
@@ -23,8 +25,7 @@ pub enum Mechanism {
 }
 
 /// The error text for an unsupported mechanism.
-const SPOKEN: &str =
-    "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are supported, GSSAPI (Kafka's default) is not";
+const SPOKEN: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER and GSSAPI are supported";
 
 impl Mechanism {
     /// Looks up a mechanism by name.

@@ -4,6 +4,7 @@ use super::jaas::{self, Options};
 use super::jwt::{Invalid, Validator};
 use super::scram::{self, Challenge, Credential, First, Hash};
 use super::{Mechanism, SPOKEN};
+use crate::kerberos::{self, AcceptorConfig};
 use crate::settings::{Keys, SettingError};
 use crate::{Secret, is_same, printable};
 use std::sync::Arc;
@@ -96,7 +97,7 @@ pub enum Step {
 }
 
 impl Offer {
-    /// Reads the mechanisms that are enabled on a listener. Returns at least one.
+    /// Reads the mechanisms that are enabled on a listener. Returns at least one, unless it offers GSSAPI.
     pub(crate) fn read_all(
         keys: Keys<'_>,
         jaas_file: Option<&str>,
@@ -130,12 +131,17 @@ impl Offer {
             let reauth_ms: i64 = keys.number(&keys.own_for(mechanism, REAUTH), keys.number(REAUTH, 0)?)?;
             offers.push(Offer { check, reauth_ms: u64::try_from(reauth_ms).ok().filter(|ms| *ms > 0) });
         }
-        if offers.is_empty() {
-            return Err(
-                keys.error(MECHANISMS, format!("a listener with SASL needs one, such as SCRAM-SHA-512: {SPOKEN}"))
-            );
-        } else if offers.len() < asked.len() {
-            warnings.push(keys.error(MECHANISMS, format!("some are ignored: {SPOKEN}")));
+
+        let has_kerberos = AcceptorConfig::read(keys, jaas_file)?.is_some();
+        let lacks_keytab = AcceptorConfig::is_enabled(keys) && !has_kerberos;
+        let why = if lacks_keytab { AcceptorConfig::missing_entry(keys) } else { SPOKEN.to_owned() };
+        let is_offered = |name: &&str| {
+            Mechanism::named(name).is_some() || has_kerberos && name.eq_ignore_ascii_case(kerberos::MECHANISM)
+        };
+        if offers.is_empty() && !has_kerberos {
+            return Err(keys.error(MECHANISMS, format!("a listener with SASL needs one, such as SCRAM-SHA-512: {why}")));
+        } else if !asked.iter().all(is_offered) {
+            warnings.push(keys.error(MECHANISMS, format!("some are ignored: {why}")));
         }
         Ok(offers)
     }

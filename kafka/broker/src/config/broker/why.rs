@@ -8,7 +8,6 @@ pub(super) const CONTROLLED: &str = "a stopping node always transfers leadership
 pub(super) const EARLY: &str = "all listeners open together, once the node can serve requests";
 pub(super) const HELD: &str = "a request waits at the coordinator until the transaction before it is complete";
 pub(super) const JAVA_TLS: &str = "it is for Java's TLS";
-pub(super) const KERBEROS: &str = "GSSAPI is not supported";
 pub(super) const MANIFESTS: &str = "the metadata of tiered storage is in the bucket, not in a topic";
 pub(super) const METADATA: &str = "the metadata log is managed by size alone";
 pub(super) const METRICS: &str = "metrics are built in and need no Java classes";

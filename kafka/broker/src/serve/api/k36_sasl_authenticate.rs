@@ -22,6 +22,11 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
             broker.handle_sasl_message(request.origin, Some(&request.header), &body.auth_bytes);
             return Ok(());
         }
+        Some(SaslState::Kerberos { .. }) => {
+            broker.verify_kerberos_token(request.origin, Some(&request.header), &body.auth_bytes);
+            return Ok(());
+        }
+        Some(SaslState::Verifying(_)) => Some("it did not wait for the responses to its tokens".to_owned()),
         Some(SaslState::Handshake | SaslState::Failed) => Some("it has not completed SaslHandshake".to_owned()),
         Some(SaslState::Complete) | None => None,
     };

@@ -2,7 +2,7 @@
 
 use super::{BrokerKey, boolean, class, double, int, list, long, password, short, string};
 use crate::config::broker::Scope::{Broker, Fixed};
-use crate::config::broker::why::{KERBEROS, NO_ASSERTIONS, OWN_LOGINS, SCOPES};
+use crate::config::broker::why::{NO_ASSERTIONS, OWN_LOGINS, SCOPES};
 use crate::config::value::Rule::{Any, Min, Range};
 
 pub(super) const KEYS: &[BrokerKey] = &[
@@ -14,16 +14,17 @@ pub(super) const KEYS: &[BrokerKey] = &[
     list("sasl.enabled.mechanisms", Some("GSSAPI"), Any, Broker).used("SASL mechanisms that clients may use."),
     password("sasl.jaas.config", None, Any, Broker).used("JAAS configuration for SASL authentication."),
     string("sasl.kerberos.kinit.cmd", Some("/usr/bin/kinit"), Any, Broker)
-        .unused(KERBEROS, "Path of the Kerberos kinit command."),
+        .used("Command that renews the tickets of a Kerberos ticket cache."),
     long("sasl.kerberos.min.time.before.relogin", Some("60000"), Any, Broker)
-        .unused(KERBEROS, "Minimum time between Kerberos login attempts."),
+        .used("Minimum time between Kerberos login attempts."),
     list("sasl.kerberos.principal.to.local.rules", Some("DEFAULT"), Any, Broker)
-        .unused(KERBEROS, "Rules that map Kerberos principals to short names."),
-    string("sasl.kerberos.service.name", None, Any, Broker).unused(KERBEROS, "Kerberos service name of the broker."),
+        .used("Rules that map Kerberos principals to short names."),
+    string("sasl.kerberos.service.name", None, Any, Broker)
+        .used("Kerberos service name of the other nodes; kafka if unset."),
     double("sasl.kerberos.ticket.renew.jitter", Some("0.05"), Any, Broker)
-        .unused(KERBEROS, "Random jitter of Kerberos ticket renewal."),
+        .used("Random jitter of Kerberos ticket renewal."),
     double("sasl.kerberos.ticket.renew.window.factor", Some("0.8"), Any, Broker)
-        .unused(KERBEROS, "Fraction of a Kerberos ticket's lifetime after which it is renewed."),
+        .used("Fraction of a Kerberos ticket's lifetime after which it is renewed."),
     class("sasl.login.callback.handler.class", None, Any, Fixed).built_in(
         &["org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"],
         "SASL login callback handler class.",

@@ -1,0 +1,54 @@
+//! Sets up Kerberos for a node whose configuration uses it. Any other node neither loads the library nor starts a thread.
+
+use crate::config::listener_security::{Security, read_jaas};
+use crate::config::{Config, Environment};
+use security::Keys;
+use security::internal::kerberos::{AcceptorConfig, Workers};
+use security::sasl::client::Credentials;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+/// Checks that the library loads, and that each keytab has its principal's key. The KDC may be down.
+pub(crate) fn check(config: &Config) -> io::Result<()> {
+    for (name, listener) in listeners(config)? {
+        listener.check().map_err(|why| io::Error::other(format!("listener {name}: {why}")))?;
+    }
+    logins(config)?.iter().try_for_each(|login| login.check_kerberos()).map_err(io::Error::other)
+}
+
+/// Starts the worker threads, if a listener or a connection to another node needs them.
+pub(crate) fn start(config: &Config) -> io::Result<Option<Arc<Workers>>> {
+    let listeners = listeners(config)?;
+    if listeners.is_empty() && !logins(config)?.iter().any(|login| login.is_kerberos()) {
+        return Ok(None);
+    }
+    Ok(Some(Arc::new(Workers::start(listeners, &config.data_dirs)?)))
+}
+
+/// The settings of the listeners that offer GSSAPI. Loading `config` has validated them.
+fn listeners(config: &Config) -> io::Result<BTreeMap<String, AcceptorConfig>> {
+    let (environment, mut found) = (Environment::of_process(), BTreeMap::new());
+    for (name, _) in config.security.listeners.iter().filter(|(_, it)| it.protocol.has_sasl()) {
+        let is_only_dialled = config.cluster.as_ref().is_some_and(|it| match it.controller.is_some() {
+            true => !it.is_broker && it.inter_broker_listener_name == *name && it.controller_listener_name != *name,
+            false => it.controller_listener_name == *name,
+        });
+        if is_only_dialled {
+            continue;
+        }
+        let jaas = environment.jaas_file().map(read_jaas).transpose().map_err(io::Error::other)?;
+        let keys = Keys::of_listener(&config.statics, name).with_system_properties(environment.system_properties());
+        let listener = AcceptorConfig::read(keys, jaas.as_deref()).map_err(io::Error::other)?;
+        found.extend(listener.map(|it| (name.clone(), it)));
+    }
+    Ok(found)
+}
+
+fn logins(config: &Config) -> io::Result<Vec<Arc<Credentials>>> {
+    let (security, region) = (&config.security, Security::region_login(&config.statics).map_err(io::Error::other)?);
+    Ok([security.to_brokers.login.clone(), security.to_controllers.login.clone(), region]
+        .into_iter()
+        .flatten()
+        .collect())
+}

@@ -47,13 +47,13 @@ impl MigrateCommand {
     /// Runs the command.
     pub fn run(&self, io: &mut Io<'_>) -> Outcome {
         match self {
-            MigrateCommand::Plan(whose) => show::plan(whose, load, io),
+            MigrateCommand::Plan(whose) => show::plan(whose, load_to_start, io),
             MigrateCommand::Status { whose, output } => show::status(whose, load, *output, io),
-            MigrateCommand::Check(args) if args.quorum => voters::check(args, load, io),
-            MigrateCommand::Step(args) if args.quorum => voters::hand_over(args, load, Program::Ringlog, io),
+            MigrateCommand::Check(args) if args.quorum => voters::check(args, load_to_start, io),
+            MigrateCommand::Step(args) if args.quorum => voters::hand_over(args, load_to_start, Program::Ringlog, io),
             MigrateCommand::Undo(args) if args.quorum => voters::hand_over(args, load, Program::Kafka, io),
-            MigrateCommand::Check(args) => step::check(args, load, io),
-            MigrateCommand::Step(args) => step::replace(args, load, Program::Ringlog, io),
+            MigrateCommand::Check(args) => step::check(args, load_to_start, io),
+            MigrateCommand::Step(args) => step::replace(args, load_to_start, Program::Ringlog, io),
             MigrateCommand::Undo(args) => step::replace(args, load, Program::Kafka, io),
         }
     }
@@ -66,6 +66,18 @@ struct Configured {
 }
 
 fn load(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
+    Ok(Box::new(configured(file, options)?))
+}
+
+/// As [`load`], but also fails for what only a start would notice, so that Kafka is not stopped in vain.
+fn load_to_start(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
+    let node = configured(file, options)?;
+    crate::kerberos::check(&node.config)
+        .map_err(|error| Failure::failed(format!("Ringlog would not start with this file: {error}")))?;
+    Ok(Box::new(node))
+}
+
+fn configured(file: &Path, options: &[OsString]) -> Result<Configured, Failure> {
     let line = ["ringlog".into(), "start".into(), file.into()].into_iter().chain(options.iter().cloned());
     let args = Cli::served_by(line.collect())
         .ok_or_else(|| Failure::usage("the arguments after `--` are not options of `ringlog start`"))?;
@@ -95,7 +107,7 @@ fn load(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
             identity.node_id
         )));
     }
-    Ok(Box::new(Configured { args, config, identity }))
+    Ok(Configured { args, config, identity })
 }
 
 impl Server for Configured {

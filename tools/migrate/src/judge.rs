@@ -128,11 +128,8 @@ fn broker_blockers(survey: &Survey, inventory: &Inventory) -> Vec<Failure> {
     let mut refused: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (id, settings) in inventory.settings.iter().filter(|(id, _)| is_kafka(id)) {
         for (key, value) in settings {
-            let is_kerberos = key.ends_with("sasl.enabled.mechanisms") && value.trim() == "GSSAPI"
-                || key.starts_with("sasl.mechanism.") && value.trim() == "GSSAPI";
             let why = match keys::classify(key, value) {
                 Ok(SettingStatus::Refused(why)) => why,
-                _ if is_kerberos => "Ringlog has no Kerberos",
                 _ if key == "remote.log.storage.system.enable" && value.trim().eq_ignore_ascii_case("true") => {
                     "Ringlog cannot use Kafka's tiered storage. If a topic has remote.storage.enable=true, copy the \
                      cluster with `ringlog mirror`; otherwise remove this setting"
@@ -328,18 +325,19 @@ mod tests {
         fn set(inventory: &mut Inventory, key: &str, value: &str) {
             inventory.settings.entry(2).or_default().insert(key.to_owned(), value.to_owned());
         }
-        let cases: [(Change, &str); 9] = [
+        let cases: [(Change, &str); 8] = [
             (|_, it| _ = it.hidden.insert("secret".into()), "not authorized to describe"),
             (|it, _| hello(it, 2).supported = levels(&[(METADATA_VERSION, 21)]), "before 4.0: 2"),
             (|it, _| hello(it, 4).finalized = levels(&[(METADATA_VERSION, 34)]), "after 4.4"),
             (|it, _| hello(it, 2).finalized = levels(&[("share.version", 3)]), "downgrade --feature share.version=2"),
             (|it, _| _ = it.topics[0].own.insert("remote.storage.enable".into(), "true".into()), "tiered storage"),
             (|_, it| set(it, "authorizer.class.name", "com.example.Own"), "com.example.Own"),
-            (|_, it| set(it, "sasl.mechanism.inter.broker.protocol", "GSSAPI"), "Kerberos"),
             (|_, it| it.folders.push((3, "/d".into(), Some(5))), "/d of broker 3 has 5 B free"),
             (|_, it| it.folders.push((3, "/d".into(), None)), "has failed"),
         ];
-        assert!(blockers(&kafka(), &Inventory::default(), Program::Ringlog).is_empty());
+        let mut with_kerberos = Inventory::default();
+        set(&mut with_kerberos, "sasl.mechanism.inter.broker.protocol", "GSSAPI");
+        assert!(blockers(&kafka(), &with_kerberos, Program::Ringlog).is_empty());
         for (change, expect) in cases {
             let (mut survey, mut inventory) = (kafka(), Inventory::default());
             change(&mut survey, &mut inventory);

@@ -54,6 +54,7 @@ def test_the_tarball_the_package_and_the_image_have_the_same_binary(host, tmp_pa
     versions = re.findall(r"GLIBC_([\d.]+)", run("objdump", "--dynamic-syms", tmp_path / "deb/usr/bin/ringlog"))
     newest = max(versions, key=lambda it: [int(part) for part in it.split(".")])
     assert run("dpkg-deb", "--field", needs.artifact("*.deb"), "Depends").startswith(f"libc6 (>= {newest}),")
+    assert "libgssapi-krb5-2" in run("dpkg-deb", "--field", needs.artifact("*.deb"), "Recommends")
 
 
 def test_the_tarball_serves_from_usr_local(tmp_path):

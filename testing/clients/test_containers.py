@@ -75,6 +75,15 @@ def test_every_node_of_the_compose_file_serves_the_schema_registry(host):
     assert [json.loads(host.http(f"http://127.0.0.1:{port}/subjects").text) for port in (8082, 8083)] == [["orders-value"]] * 2
 
 
+def test_the_image_has_the_library_for_kerberos(host):
+    """The keytab is opened only after the library has been loaded."""
+    entry = 'com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/no/keytab" principal="kafka/ringlog@EXAMPLE.TEST";'
+    variables = {"KAFKA_LISTENERS": "SECURE://:9092", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "SECURE:SASL_PLAINTEXT",
+                 "KAFKA_LISTENER_NAME_SECURE_GSSAPI_SASL_JAAS_CONFIG": entry}
+    node = Container(host, "ringlog", variables, {}, host.image.config["Entrypoint"]).start()
+    assert node.process.wait(90) == 1 and "cannot read the keytab /no/keytab" in node.said()
+
+
 def test_the_registry_flag_serves_beyond_the_container(host):
     node = Container(host, "ringlog", {}, {}, [*host.image.config["Entrypoint"], "--registry"]).start()
     wait_for(lambda: node.passes("/subjects", 8081))

@@ -5,13 +5,13 @@ import subprocess
 
 import needs
 import pytest
-from charts import BACKUP, BUCKET, CHART, EXTRAS, IDENTITY, KEY_FILE, MUTUAL, OPEN, REGISTRY, SECURED, SINGLE, helm, render, settings
+from charts import BACKUP, BUCKET, CHART, EXTRAS, IDENTITY, KERBEROS, KEY_FILE, MUTUAL, OPEN, REGISTRY, SECURED, SINGLE, helm, render, settings
 
 pytestmark = pytest.mark.ours
 
 
 def test_the_resources_match_kubernetes_schemas(tmp_path):
-    for index, values in enumerate([{}, SECURED, MUTUAL, OPEN, SINGLE, BUCKET, KEY_FILE, IDENTITY, REGISTRY, BACKUP, EXTRAS]):
+    for index, values in enumerate([{}, SECURED, MUTUAL, OPEN, SINGLE, BUCKET, KEY_FILE, IDENTITY, REGISTRY, BACKUP, KERBEROS, EXTRAS]):
         linted = helm(tmp_path, values, "lint", "--strict")
         assert linted.returncode == 0, linted.stdout
         (tmp_path / f"{index}.yaml").write_text(helm(tmp_path, values).stdout)
@@ -32,6 +32,7 @@ def test_the_resources_match_kubernetes_schemas(tmp_path):
     (SECURED | {"external": {"enabled": True, "type": "LoadBalancer"}}, "external.host with {id}"),
     (SECURED | {"console": {"tokenSecretName": "a"}}, "without SASL"),
     (SINGLE | REGISTRY, "schemaRegistry.enabled needs tls.secretName"),
+    ({"kerberos": KERBEROS["kerberos"]}, "kerberos.secretName needs sasl.secretName"),
     ({"config": {"log.dirs": "/tmp"}}, "sets log.dirs itself"),
     ({"config": {"listeners": "A://:1"}}, "sets listeners itself"),
     ({"tieredStorage": {"url": "history"}}, "/tieredStorage/url"),

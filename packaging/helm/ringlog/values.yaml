@@ -73,6 +73,12 @@ sasl:
   users: [admin]
   superUsers: [admin]
 
+kerberos:
+  # A Secret with krb5.conf, and with a keytab that has a key of SERVICE/HOST for the bootstrap address and for each pod's advertised host.
+  # It adds GSSAPI for clients, and needs sasl.secretName, because the nodes keep using SCRAM.
+  # Set sasl.kerberos.principal.to.local.rules in config.
+  secretName: ""
+
 console:
   # A Secret with the entry `token`, for a cluster without SASL. The console gets a Service with this, or with both TLS and SASL.
   tokenSecretName: ""
@@ -134,7 +140,7 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 
-# Volumes of the pod, and their mounts in the broker's container, such as for a Kerberos keytab or an identity provider's CA.
+# Volumes of the pod, and their mounts in the broker's container, such as for an identity provider's CA.
 extraVolumes: []
 extraVolumeMounts: []
 # Containers that run before the broker, and beside it. They can mount extraVolumes, and the volume `data`.

@@ -31,6 +31,12 @@
 - {name: KAFKA_CONTROLLER_PASSWORD_FILE, value: /mnt/sasl/node-password}
 {{- end }}
 
+{{- if (.Values.kerberos).secretName }}
+- {name: KRB5_CONFIG, value: /mnt/kerberos/krb5.conf}
+# The root file system is read-only. This replay cache is used only while the volume is full.
+- {name: KRB5RCACHEDIR, value: /tmp}
+{{- end }}
+
 {{- if and .Values.tieredStorage.secretName (not (include "ringlog.hasBucketKeyFile" .)) }}
 {{- $secret := quote .Values.tieredStorage.secretName }}
 - {name: KAFKA_REMOTE_LOG_STORAGE_ACCESS_KEY_ID, valueFrom: {secretKeyRef: {name: {{ $secret }}, key: access-key-id}}}

@@ -70,6 +70,8 @@ labels:
     {{- fail "console.tokenSecretName is for clusters without SASL or mTLS; with SASL, users log in with their passwords" }}
   {{- else if and (include "ringlog.hasRegistry" $) .sasl.secretName (not .tls.secretName) }}
     {{- fail "with SASL, schemaRegistry.enabled needs tls.secretName, because its clients send their passwords" }}
+  {{- else if and (.kerberos).secretName (not .sasl.secretName) }}
+    {{- fail "kerberos.secretName needs sasl.secretName, because the nodes authenticate to each other with SCRAM" }}
   {{- else if has "ringlog-node" .sasl.users }}
     {{- fail "sasl.users: ringlog-node is reserved for the nodes" }}
   {{- else if and .rack.byNode (not .rack.enabled) }}

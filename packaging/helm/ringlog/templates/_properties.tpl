@@ -63,6 +63,13 @@ sasl.mechanism.controller.protocol=SCRAM-SHA-512
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ringlog-node{{ range .Values.sasl.superUsers }};User:{{ . }}{{ end }}
 {{- end }}
+
+{{- if (.Values.kerberos).secretName }}
+{{- range list "client" "external" }}
+listener.name.{{ . }}.sasl.enabled.mechanisms=SCRAM-SHA-512,GSSAPI
+listener.name.{{ . }}.gssapi.sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/mnt/kerberos/keytab" principal="*";
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "ringlog.properties" -}}

@@ -115,6 +115,9 @@ spec:
             {{- if .Values.sasl.secretName }}
             - {name: sasl, mountPath: /mnt/sasl, readOnly: true}
             {{- end }}
+            {{- if (.Values.kerberos).secretName }}
+            - {name: kerberos, mountPath: /mnt/kerberos, readOnly: true}
+            {{- end }}
             {{- if include "ringlog.hasBucketKeyFile" . }}
             - {name: bucket, mountPath: /mnt/bucket, readOnly: true}
             {{- end }}
@@ -142,6 +145,9 @@ spec:
         {{- end }}
         {{- with .Values.sasl.secretName }}
         - {name: sasl, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with (.Values.kerberos).secretName }}
+        - {name: kerberos, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
         {{- end }}
         {{- if include "ringlog.hasBucketKeyFile" . }}
         - {name: bucket, secret: {secretName: {{ quote .Values.tieredStorage.secretName }}, defaultMode: 0440}}

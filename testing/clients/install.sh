@@ -58,8 +58,12 @@ toolchains() {
 system_tools() {
   local pair missing=()
   for pair in kcat:kcat chromium:chromium openssl:openssl curl:curl ip:iproute2 unshare:util-linux \
-    mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs strip:binutils systemd-analyze:systemd; do
+    mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs strip:binutils systemd-analyze:systemd kinit:krb5-user; do
     PATH=$PATH:/usr/sbin:/sbin has "${pair%:*}" || missing+=("$pair")
+  done
+  # The event loop of the KDC, and Kerberos for kcat.
+  for pair in libverto-libev.so.1:libverto-libev1 sasl2/libgssapiv2.so.2:libsasl2-modules-gssapi-mit; do
+    compgen -G "/usr/lib/*/${pair%:*}" >/dev/null || [ -e "/usr/lib64/${pair%:*}" ] || missing+=("$pair")
   done
   if $full; then for pair in skopeo umoci; do has $pair || missing+=("$pair:$pair"); done; fi
   if $engines; then
@@ -268,6 +272,8 @@ server() {
       apt-get "${lists[@]}" download -qq "$package"
     fi
     dpkg-deb -x "$package"_*.deb .
+    mkdir -p usr/bin
+    for program in "${@:3}"; do [ -e "usr/bin/$program" ] || ln -s "../sbin/$program" usr/bin/; done
     rm "$package"_*.deb
   else
     report "${*:3} (Debian package $package)"
@@ -276,6 +282,8 @@ server() {
 
 servers() {
   server prometheus prometheus prometheus promtool
+  server krb5-kdc krb5-kdc krb5kdc kdb5_util
+  server krb5-admin-server krb5-admin-server kadmin.local
   if $full; then server burrow legacy/burrow Burrow; fi
 }
 

@@ -17,8 +17,8 @@ ARTIFACTS = pathlib.Path(os.environ.get("RINGLOG_ARTIFACTS", pathlib.Path(__file
 
 #: The Debian package of each program.
 PACKAGES = {
-    "chromium": "chromium", "curl": "curl", "ip": "iproute2", "kcat": "kcat", "mkfs.ext4": "e2fsprogs", "nsenter": "util-linux",
-    "openssl": "openssl", "unshare": "util-linux", "skopeo": "skopeo", "socat": "socat", "systemd-analyze": "systemd", "umoci": "umoci",
+    "chromium": "chromium", "curl": "curl", "ip": "iproute2", "kcat": "kcat", "kinit": "krb5-user", "mkfs.ext4": "e2fsprogs",
+    "nsenter": "util-linux", "openssl": "openssl", "unshare": "util-linux", "skopeo": "skopeo", "socat": "socat", "systemd-analyze": "systemd", "umoci": "umoci",
 }
 
 #: The toolchain of each program that Debian has only in an older version.
@@ -32,6 +32,7 @@ INSTALLED = {
     "npm/node_modules": "kafkajs and axe-core (Node.js 26, then install.sh)",
     "legacy/venv": "kafka-python 1.4.7 (install.sh)",
     "prometheus/usr/bin": "Prometheus (Debian package prometheus, then install.sh)",
+    **{f"{name}/usr/bin": f"MIT's KDC (Debian package {name}, then install.sh)" for name in ("krb5-kdc", "krb5-admin-server")},
     "minio/bin": "MinIO (micromamba, then install.sh)",
     "seaweedfs/bin": "SeaweedFS (micromamba, then install.sh --full)",
     "azurite/node_modules": "Azurite (Node.js 26, then install.sh --full)",
@@ -68,6 +69,12 @@ def installed(name: str) -> pathlib.Path:
     if not (CACHE / name).exists():
         pytest.skip(f"needs {INSTALLED[name]}")
     return CACHE / name
+
+
+def sasl_module(name: str, package: str) -> None:
+    """A mechanism of Cyrus SASL, which kcat uses."""
+    if not any(any(pathlib.Path("/usr").glob(f"{where}/sasl2/lib{name}.so*")) for where in ("lib/*", "lib*")):
+        pytest.skip(f"needs kcat's {name} (Debian package {package})")
 
 
 def artifact(pattern: str) -> pathlib.Path:

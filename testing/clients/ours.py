@@ -17,7 +17,7 @@ def command(*args):
 
 def without_progress(stderr):
     """A command reports a response, a connection or retries that take over two seconds, which depends on the machine."""
-    waits = r"waiting for \S+ to (?:respond to|answer) \w+|waiting for a connection to \S+|.*; trying again"  # Released versions print "answer".
+    waits = r"waiting for \S+ to (?:respond to|answer) \w+|waiting for (?:a Kerberos ticket and )?a connection to \S+|.*; trying again"  # Released versions print "answer".
     waits += "|checking whether a controller is running|waiting for the schema registry to respond"
     waits += r"|looking for backups in .*|looking for this cluster's backup|reading the backup of cluster \S+"
     return re.sub(rf"(?m)^(?:{waits}) … \d+ s\n", "", stderr)

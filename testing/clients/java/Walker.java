@@ -1,4 +1,6 @@
 import java.io.BufferedReader;
+import java.io.FileReader;
+import java.io.IOException;
 import java.io.InputStreamReader;
 import java.time.Duration;
 import java.util.*;
@@ -37,9 +39,18 @@ public class Walker {
         return thread;
     }
 
+    /** Adds the file that the system property walker.config names, if it is set. */
+    static Properties secured(Map<String, Object> config) throws IOException {
+        var all = new Properties();
+        String file = System.getProperty("walker.config");
+        if (file != null) try (var reader = new FileReader(file)) { all.load(reader); }
+        all.putAll(config);
+        return all;
+    }
+
     static void produce() throws Exception {
         long[] last = new long[PARTITIONS];
-        try (var producer = new KafkaProducer<>(Map.of("bootstrap.servers", brokers), new StringSerializer(), new LongSerializer())) {
+        try (var producer = new KafkaProducer<>(secured(Map.of("bootstrap.servers", brokers)), new StringSerializer(), new LongSerializer())) {
             for (; writes; sent.incrementAndGet(), Thread.sleep(pauseMs)) {
                 for (int partition = 0; partition < PARTITIONS; partition++) {
                     producer.send(new ProducerRecord<>("plain", partition, null, sent.get()), (told, error) -> {
@@ -57,7 +68,7 @@ public class Walker {
 
     static void transact() throws Exception {
         Map<String, Object> config = Map.of("bootstrap.servers", brokers, "transactional.id", "walker");
-        try (var producer = new KafkaProducer<>(config, new StringSerializer(), new LongSerializer())) {
+        try (var producer = new KafkaProducer<>(secured(config), new StringSerializer(), new LongSerializer())) {
             producer.initTransactions();
             for (int n = 0; writes; n++, Thread.sleep(10 * pauseMs)) {
                 boolean aborts = n % 3 == 2;
@@ -71,10 +82,10 @@ public class Walker {
         }
     }
 
-    static void consume(String protocol) {
+    static void consume(String protocol) throws IOException {
         Map<String, Object> config = Map.of("bootstrap.servers", brokers, "group.id", protocol, "group.protocol", protocol,
             "isolation.level", "read_committed", "auto.offset.reset", "earliest", "auto.commit.interval.ms", 500);
-        try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new LongDeserializer())) {
+        try (var consumer = new KafkaConsumer<>(secured(config), new StringDeserializer(), new LongDeserializer())) {
             consumer.subscribe(topics, new ConsumerRebalanceListener() {
                 public void onPartitionsAssigned(Collection<TopicPartition> partitions) {}
                 public void onPartitionsRevoked(Collection<TopicPartition> partitions) {

@@ -9,8 +9,12 @@ import textwrap
 
 import needs
 import pytest
+import servers
 import test_manual
-from ours import wait_for
+from clusters import Node
+from ours import ours, wait_for
+from realms import REALM, Realm
+from secured import issue
 from test_manual import FOLLOWED, Page, commands_of, follows, node_settings, properties
 from workload import Workload
 
@@ -279,7 +283,23 @@ def test_tls_and_sasl_on_one_broker(network, page):
     assert connect(host, topics, admin | {"sasl.mechanism": "PLAIN", "sasl.jaas.config": login}) == 0
 
 
-FOLLOWED.add((CERTIFICATES, "Trust one client without a CA"))
+FOLLOWED.update([(CERTIFICATES, "Trust one client without a CA"), (SECURITY, "Kerberos")])
+
+
+def test_a_client_logs_in_with_kerberos(tmp_path, monkeypatch):
+    page = Page(SECURITY, ["Kerberos"])
+    broker = page.take("keyTab").replace("/etc/ringlog", str(tmp_path)).replace("host1@EXAMPLE.COM", f"localhost@{REALM}")
+    client = {"security.protocol": "SASL_SSL", "ssl.truststore.location": tmp_path / "ca.pem", **properties(page.take("useTicketCache"))}
+    assert not page.unused
+
+    with Realm(tmp_path) as realm:
+        for name, value in realm.environment.items():
+            monkeypatch.setenv(name, value)
+        node = Node(tmp_path, 1)
+        tls = {"listeners": f"SASL_SSL://{node.address}", "ssl.keystore.location": issue(tmp_path, "broker", "/CN=broker")}
+        with node.started(tls | properties(broker)):
+            realm.kinit("alice")
+            ours("topics", "list", "-b", node.address, "--command-config", servers.write_properties(tmp_path / "client", client))
 
 
 @follows(SECURITY, "TLS between nodes")

@@ -223,7 +223,13 @@ impl<S: Storage> Broker<S> {
                 exchange.failure().unwrap_or("it did not complete authentication").to_owned()
             }
             SaslState::Kerberos { is_raw: true, .. } => return self.verify_kerberos_token(origin, None, &frame),
-            SaslState::Kerberos { .. } | SaslState::Verifying(_) => "it did not complete authentication".to_owned(),
+            SaslState::Kerberos { .. } => "it did not complete authentication".to_owned(),
+            SaslState::Verifying(_) => {
+                // The token and the held frames get no response, so a close that waits for those would never happen.
+                let why = "it sent too much before its Kerberos token was verified".to_owned();
+                let failure = (why, self.settings.security.refusal_delay_ms);
+                return self.connections.fail_authentication(connection_context!(self), origin.conn, failure, None);
+            }
             SaslState::Complete => {
                 marks::reached!("access: a request arrived on an expired SASL session");
                 "its session has expired (connections.max.reauth.ms, or its token), and it has not re-authenticated"

@@ -4,7 +4,7 @@
 //! the login as for any other mechanism.
 
 use super::connections::connection_context;
-use super::host::Effect;
+use super::host::{Control, Effect};
 use crate::connections::auth::{SaslState, Verification};
 use crate::connections::{ConnTimer, Connections};
 use crate::limits::{HELD_FRAMES_MAX, KERBEROS_POLL_MS};
@@ -35,6 +35,10 @@ impl<S: Storage> Broker<S> {
         let verification = Verification { job, origin, header: header.cloned(), held: Vec::new() };
         auth.state = SaslState::Verifying(Box::new(verification));
         self.connections.await_verification(origin.conn, self.now.mono_ms);
+        if header.is_none() {
+            // The requests behind a last raw token stay in the transport, except those that it has dispatched already.
+            self.effects.push_back(Effect::Control { conn: origin.conn, control: Control::Mute(true) });
+        }
     }
 
     /// Handles a whole frame from a connection that is not authenticated. After SaslHandshake v0 the last token has no
@@ -43,10 +47,11 @@ impl<S: Storage> Broker<S> {
     pub(super) fn receive_frame_before_login(&mut self, origin: Origin, client: Client, frame: S::Chunk) {
         if let Some(connection) = self.connections.by_id.get_mut(&origin.conn)
             && let Some(SaslState::Verifying(verification)) = connection.auth.as_mut().map(|auth| &mut auth.state)
+            && let is_muted = verification.header.is_none()
             && let held = &mut verification.held
             && held.len() < HELD_FRAMES_MAX
-            && held.iter().map(|(_, it)| it.len()).sum::<usize>() + frame.len()
-                <= self.settings.security.login_bytes_max
+            && let bytes = held.iter().map(|(_, it)| it.len()).sum::<usize>() + frame.len()
+            && (is_muted || bytes <= self.settings.security.login_bytes_max)
         {
             // The request is recorded again when it is served.
             connection.in_flight.pop_back_if(|(seq, ..)| *seq == origin.seq);
@@ -68,6 +73,9 @@ impl<S: Storage> Broker<S> {
             let (origin, header, held) =
                 (verification.origin, verification.header.take(), std::mem::take(&mut verification.held));
             auth.state = SaslState::Failed;
+            if header.is_none() {
+                self.effects.push_back(Effect::Control { conn, control: Control::Mute(false) });
+            }
             self.continue_kerberos_login(origin, header.as_ref(), outcome);
             for (seq, frame) in held {
                 self.receive_frame(conn, seq, S::Chunk::from_vec(frame));
@@ -81,6 +89,10 @@ impl<S: Storage> Broker<S> {
             Outcome::Challenge(message, exchange) => {
                 let Some(auth) = self.connections.auth_of(conn) else { return };
                 auth.state = SaslState::Kerberos { exchange, is_raw };
+                if is_raw {
+                    // The ticket is valid, and a request of any size can arrive together with the last token.
+                    self.effects.push_back(Effect::Control { conn, control: Control::FrameBytesMax(None) });
+                }
                 let response =
                     SaslAuthenticateResponse { error_message: None, auth_bytes: message.into(), ..Default::default() };
                 return self.send_sasl_response(origin, header, &response, None);

@@ -1,6 +1,7 @@
 //! A client's TLS and SASL configuration, and a blocking connection that uses it. For the command line, and for a node
 //! before its shards start.
 
+use crate::kerberos;
 use crate::listener::Protocol;
 use crate::sasl::client::{Credentials, Login, Progress};
 use crate::sasl::proxy::Proxy;
@@ -118,7 +119,23 @@ impl Stream {
         let (mut login, mut frame) = Login::begin_at(credentials, &self.host);
         loop {
             self.send(frame)?;
-            match login.answered(&Incoming::new(ANSWER_BYTES_MAX).read(self)?).map_err(refusal)? {
+            let response = match Incoming::new(ANSWER_BYTES_MAX).read(self) {
+                // That is how a broker asks for another attempt, so it is no rejection.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && login.has_sent_ticket() => {
+                    let why = "it closed the connection instead of accepting the Kerberos ticket; its log says why";
+                    return Err(io::Error::new(io::ErrorKind::ConnectionAborted, why));
+                }
+                response => response?,
+            };
+            let progress = match self.socket.read_timeout()? {
+                Some(timeout) if login.needs_kdc() => {
+                    let (next, progress) = kerberos::answer_within(login, response, timeout)?.map_err(refusal)?;
+                    login = next;
+                    progress
+                }
+                _ => login.answered(&response).map_err(refusal)?,
+            };
+            match progress {
                 Progress::Send(next) => frame = next,
                 Progress::Done { renew_after_ms } => {
                     self.renew_at = renew_after_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms)));

@@ -1,7 +1,7 @@
 //! The server side of GSSAPI. It needs the keytab and a replay cache, and never contacts the KDC.
 
-use super::entry::{self, Entry, Keytab};
-use super::library::{self, Accepted, Context, Error};
+use super::entry::{self, ANY_PRINCIPAL, Entry, Keytab};
+use super::library::{self, Accepted, BAD_KEY_VERSION, Context, Error};
 use super::rules::Rules;
 use super::workers::{Job, Pool};
 use super::{MECHANISM, NO_SECURITY_LAYER};
@@ -26,7 +26,6 @@ const TICKET_NOT_YET_VALID: u8 = 33;
 const REPLAY: u8 = 34;
 const NOT_US: u8 = 35;
 const CLOCK_SKEW: u8 = 37;
-const BAD_KEY_VERSION: u8 = 44;
 const NO_KEY: u8 = 45;
 
 /// A listener's Kerberos settings.
@@ -41,6 +40,8 @@ pub struct AcceptorConfig {
 #[derive(Debug)]
 pub struct Acceptor {
     config: AcceptorConfig,
+    /// Read once, so that a failure to read `krb5.conf` later does not look like a wrong principal.
+    default_realm: String,
     /// The next one is used while one cannot be written, so that a full or failed disk locks no administrator out.
     replay_caches: Vec<String>,
     pool: Pool,
@@ -97,9 +98,20 @@ impl AcceptorConfig {
         keys.raw(key).is_none() || keys.list(key).iter().any(|name| name.eq_ignore_ascii_case(MECHANISM))
     }
 
-    /// Checks the library and the keytab; blocks.
+    /// Checks the library, the keytab and the default realm; blocks.
     pub fn check(&self) -> Result<(), String> {
-        self.keytab.check()
+        self.keytab.check()?;
+        self.default_realm().map(drop)
+    }
+
+    /// Empty if there is none, and no rule needs it. Blocks.
+    fn default_realm(&self) -> Result<String, String> {
+        match library::load()?.default_realm() {
+            None if self.rules.has_default() => {
+                Err(format!("the rule DEFAULT of {RULES} needs default_realm in {}", entry::config_file()))
+            }
+            realm => Ok(realm.unwrap_or_default()),
+        }
     }
 
     /// What the listener needs to offer GSSAPI.
@@ -109,9 +121,10 @@ impl AcceptorConfig {
 }
 
 impl Acceptor {
-    pub(super) fn new(config: AcceptorConfig, log_dirs: &[PathBuf], pool: Pool) -> Acceptor {
+    pub(super) fn new(config: AcceptorConfig, log_dirs: &[PathBuf], pool: Pool) -> Result<Acceptor, String> {
+        let default_realm = config.default_realm()?;
         let files = log_dirs.iter().map(|dir| format!("file2:{}", dir.join(REPLAY_CACHE).display()));
-        Acceptor { config, replay_caches: files.chain(["dfl:".to_owned()]).collect(), pool }
+        Ok(Acceptor { config, default_realm, replay_caches: files.chain(["dfl:".to_owned()]).collect(), pool })
     }
 
     /// The session lifetime before re-authentication. As in Kafka, a session outlives its ticket.
@@ -133,7 +146,7 @@ impl Acceptor {
         let Some(mut verified) = verified else { return self.verify_ticket(message) };
         match verified.offer.take() {
             Some(offer) => Outcome::Challenge(offer, Exchange(Some(verified))),
-            None => self.finish(&verified, message).unwrap_or_else(|why| refused(None, why)),
+            None => self.finish(&verified, message).unwrap_or_else(Outcome::Retry),
         }
     }
 
@@ -152,8 +165,18 @@ impl Acceptor {
     /// The outer error is the broker's, and the inner one is about the token.
     fn accept(&self, token: &[u8]) -> Result<Result<Accepted, Error>, String> {
         let (library, mut failure) = (library::load()?, String::new());
+        let (keytab, principal) = (&self.config.keytab, self.config.keytab.principal.as_str());
         for cache in &self.replay_caches {
-            match library.accept(&self.config.keytab.open(cache)?, token, &NO_SECURITY_LAYER) {
+            let mut result = library.accept(&keytab.open(principal, cache)?, None, token, &NO_SECURITY_LAYER);
+
+            // Java also accepts a key under a wrong version number, which `ktutil addent` often writes. The library
+            // ignores the number only when it tries the whole keytab.
+            let is_version_unknown = result.as_ref().is_err_and(|it| it.protocol_code() == Some(BAD_KEY_VERSION));
+            if is_version_unknown && principal != ANY_PRINCIPAL {
+                let keys = keytab.open(ANY_PRINCIPAL, cache)?;
+                result = library.accept(&keys, Some(principal), token, &NO_SECURITY_LAYER);
+            }
+            match result {
                 Err(error) if error.is_of_system() => failure = error.to_string(),
                 result => return Ok(result),
             }
@@ -186,16 +209,22 @@ impl Acceptor {
     }
 
     /// Handles the client's choice of a security layer. As in Kafka, the authorization id behind it is ignored: Java sends
-    /// its own principal there, and kafka-python the broker's.
+    /// its own principal there, and kafka-python the broker's. An error is the broker's fault.
     fn finish(&self, Verified { principal, context, .. }: &Verified, token: &[u8]) -> Result<Outcome, String> {
         let (library, name) = (library::load()?, printable(principal));
-        let choice = library.unwrap(context, token).map_err(|error| format!("{name} has no session key: {error}"))?;
+        let unwrapped = library.unwrap(context, token);
+        let choice = match unwrapped.map_err(|error| format!("cannot continue the login of {name}: {error}"))? {
+            Ok(choice) => choice,
+            Err(error) => return Ok(refused(None, format!("{name} has no session key: {error}"))),
+        };
         if choice.len() < NO_SECURITY_LAYER.len() || choice[0] != NO_SECURITY_LAYER[0] {
-            return Err(format!("{name} requests a SASL security layer; use SASL_SSL for encryption"));
+            return Ok(refused(None, format!("{name} requests a SASL security layer; use SASL_SSL for encryption")));
         }
 
-        let user = self.config.rules.apply(principal, &library.default_realm().unwrap_or_default());
-        user.map(Outcome::Proven).map_err(|why| format!("{RULES} gives {name} no user name: {why}"))
+        Ok(match self.config.rules.apply(principal, &self.default_realm) {
+            Ok(user) => Outcome::Proven(user),
+            Err(why) => refused(None, format!("{RULES} gives {name} no user name: {why}")),
+        })
     }
 }
 

@@ -1,11 +1,14 @@
 //! The options of a `Krb5LoginModule` entry in a JAAS configuration, and the keytab that they name.
 
+use super::jvm_properties;
 use super::library::{self, Credential, Usage};
 use crate::sasl::jaas::{KERBEROS, Options};
 use crate::settings::{Keys, SettingError};
 
 /// The keytab if `useKeyTab=true` comes without `keyTab`.
 const DEFAULT_KEYTAB: &str = "/etc/krb5.keytab";
+/// For a server, this stands for every principal in the keytab.
+pub(super) const ANY_PRINCIPAL: &str = "*";
 
 /// Whose credentials to use, and where they are.
 #[derive(Clone, Debug)]
@@ -22,7 +25,6 @@ pub(super) enum Entry {
 #[derive(Clone, Debug)]
 pub(super) struct Keytab {
     path: String,
-    /// For a server, `*` stands for every principal in the file.
     pub(super) principal: String,
 }
 
@@ -41,6 +43,42 @@ impl Entry {
             _ => Err(keys.error(key, format!("{}; a client can have useTicketCache=true instead", expected()))),
         }
     }
+
+    /// As [`Entry::read`], for logging in. An entry with both sources needs no readable keytab, as in Java.
+    pub(super) fn for_login(keys: Keys<'_>, key: &str, options: &Options) -> Result<Entry, SettingError> {
+        let (entry, options) = (Entry::read(keys, key, options)?, Keys::new(options));
+        if options.get("principal") == Some(ANY_PRINCIPAL) {
+            return Err(keys.error(key, "this entry is used to log in, so it needs a principal's name instead of *"));
+        }
+        Ok(match entry {
+            Entry::Keytab(Keytab { path, principal })
+                if options.is_on("useTicketCache") && std::fs::File::open(&path).is_err() =>
+            {
+                Entry::Cache { name: options.get("ticketCache").map(str::to_owned), principal: Some(principal) }
+            }
+            entry => entry,
+        })
+    }
+}
+
+/// Checks that the library loads, and that it has the configuration that Java would have. Blocks.
+pub(super) fn check_library() -> Result<(), String> {
+    let (library, properties) = (library::load()?, jvm_properties());
+    for name in ["java.security.krb5.realm", "java.security.krb5.kdc"] {
+        if properties.contains_key(name) {
+            let file = config_file();
+            return Err(format!("-D{name} in KAFKA_OPTS is not supported; set default_realm and its kdc in {file}"));
+        }
+    }
+    if library.has_valid_config() {
+        return Ok(());
+    }
+    Err(format!("{} or a file that it includes is unreadable or malformed; `klist` prints why", config_file()))
+}
+
+/// The library's `krb5.conf`.
+pub(super) fn config_file() -> String {
+    std::env::var("KRB5_CONFIG").unwrap_or_else(|_| "/etc/krb5.conf".to_owned())
 }
 
 /// What an entry with a keytab looks like.
@@ -54,14 +92,14 @@ impl Keytab {
         format!("FILE:{}", self.path)
     }
 
-    /// Opens the keys, to accept tickets with this replay cache. The file is read each time, so that a rotated key needs no
-    /// restart. Blocks.
-    pub(super) fn open(&self, replay_cache: &str) -> Result<Credential<'static>, String> {
-        let (library, Keytab { path, principal }) = (library::load()?, self);
+    /// Opens the keys of `principal`, to accept tickets with this replay cache. The file is read each time, so that a rotated
+    /// key needs no restart. Blocks.
+    pub(super) fn open(&self, principal: &str, replay_cache: &str) -> Result<Credential<'static>, String> {
+        let (library, path) = (library::load()?, &self.path);
 
         // The library reports every problem with the file as a missing key.
         std::fs::File::open(path).map_err(|error| format!("cannot read the keytab {path}: {error}"))?;
-        let name = Some(principal.as_str()).filter(|it| *it != "*");
+        let name = Some(principal).filter(|it| *it != ANY_PRINCIPAL);
         library.acquire(name, Usage::Accept, &[("keytab", &self.name()), ("rcache", replay_cache)]).map_err(|error| {
             format!("the keytab {path} has no usable key for {principal}: {error}. `klist -k {path}` lists its keys")
         })
@@ -69,6 +107,7 @@ impl Keytab {
 
     /// Checks that the library loads, and that the file has a key of the principal. Does not contact the KDC. Blocks.
     pub(super) fn check(&self) -> Result<(), String> {
-        self.open("none:").map(drop)
+        check_library()?;
+        self.open(&self.principal, "none:").map(drop)
     }
 }

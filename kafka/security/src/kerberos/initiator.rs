@@ -1,8 +1,8 @@
 //! The client side of GSSAPI: its settings, and the two messages that it sends. `tickets` obtains and renews the tickets.
 
 use super::entry::Entry;
-use super::library::{self, Context};
-use super::tickets::{Renewal, TicketSource};
+use super::library;
+use super::tickets::{Attempt, Renewal, TicketSource};
 use super::{MECHANISM, NO_SECURITY_LAYER, jvm_properties};
 use crate::sasl::jaas::{self, Options};
 use crate::settings::{Keys, SettingError};
@@ -59,7 +59,7 @@ impl Initiator {
             }
             (one, other) => one.or(other.map(String::as_str)).unwrap_or("kafka"),
         };
-        Ok(Initiator(TicketSource::new(service, Entry::read(keys, key, options)?, Renewal::read(keys)?)))
+        Ok(Initiator(TicketSource::new(service, Entry::for_login(keys, key, options)?, Renewal::read(keys)?)))
     }
 
     /// Checks the library and the keytab, without contacting the KDC; blocks.
@@ -74,16 +74,18 @@ impl Initiator {
 
     /// The first message for the broker at `host`; blocks. Like Java, it requests no mutual authentication: only the
     /// service's key can sign the offer that follows.
-    pub(crate) fn first_token(&self, host: &str) -> Result<(Vec<u8>, Context), String> {
+    pub(crate) fn first_token(&self, host: &str) -> Result<(Vec<u8>, Attempt), String> {
         self.0.initiate(host)
     }
 
     /// Verifies the broker's offer, and returns the last message; blocks.
-    pub(crate) fn last_token(context: &Context, offer: &[u8]) -> Result<Vec<u8>, String> {
-        let library = library::load()?;
+    pub(crate) fn last_token(attempt: &Attempt, offer: &[u8]) -> Result<Vec<u8>, String> {
+        let (library, context) = (library::load()?, &attempt.context);
         let offer = library
             .unwrap(context, offer)
+            .map_err(|error| error.to_string())?
             .map_err(|error| format!("it does not prove that it has the service's Kerberos key: {error}"))?;
+        attempt.confirm();
         if offer.len() != NO_SECURITY_LAYER.len() || offer[0] & NO_SECURITY_LAYER[0] == 0 {
             return Err("it requires a SASL security layer, which Kafka's protocol does not have".to_owned());
         }

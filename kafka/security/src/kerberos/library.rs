@@ -18,6 +18,10 @@ const HOST_BASED_NAME: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x01\x04";
 const INTEGRITY_FLAG: u32 = 32;
 /// The minor status of the error with the number 0 in RFC 4120, section 7.5.9.
 const PROTOCOL_ERRORS_BASE: i32 = -1_765_328_384;
+/// `KRB5_KDC_UNREACH`, and the response of a KDC that cannot reach its database.
+const KDC_UNAVAILABLE: [i32; 2] = [PROTOCOL_ERRORS_BASE + 156, PROTOCOL_ERRORS_BASE + 29];
+/// The error of RFC 4120 for a keytab that lacks the key version of a ticket.
+pub(super) const BAD_KEY_VERSION: u8 = 44;
 
 type Handle = *mut c_void;
 
@@ -67,6 +71,10 @@ macro_rules! functions {
 functions! {
     gss_import_name(*mut u32, *const Buffer, *const Oid, *mut Handle) -> u32;
     gss_display_name(*mut u32, Handle, *mut Buffer, *mut *const Oid) -> u32;
+    gss_compare_name(*mut u32, Handle, Handle, *mut c_int) -> u32;
+    gss_inquire_context(
+        *mut u32, Handle, *mut Handle, *mut Handle, *mut u32, *mut *const Oid, *mut u32, *mut c_int, *mut c_int
+    ) -> u32;
     gss_acquire_cred_from(
         *mut u32, Handle, u32, *const OidSet, c_int, *const Store, *mut Handle, *mut *mut OidSet, *mut u32
     ) -> u32;
@@ -91,6 +99,8 @@ functions! {
     krb5_free_context(Handle);
     krb5_get_default_realm(Handle, *mut *mut c_char) -> i32;
     krb5_free_default_realm(Handle, *mut c_char);
+    krb5_get_host_realm(Handle, *const c_char, *mut *mut *mut c_char) -> i32;
+    krb5_free_host_realm(Handle, *mut *mut c_char) -> i32;
     krb5_cc_resolve(Handle, *const c_char, *mut Handle) -> i32;
     krb5_cc_destroy(Handle, Handle) -> i32;
 }
@@ -216,8 +226,15 @@ impl Library {
         Ok(Credential { handle, lifetime: Duration::from_secs(seconds.into()) })
     }
 
-    /// Verifies a client's first token, and wraps `offer` with the session key.
-    pub(super) fn accept(&self, keys: &Credential<'_>, token: &[u8], offer: &[u8]) -> Result<Accepted, Error> {
+    /// Verifies a client's first token, and wraps `offer` with the session key. With a `server`, only the keys of that
+    /// principal count.
+    pub(super) fn accept(
+        &self,
+        keys: &Credential<'_>,
+        server: Option<&str>,
+        token: &[u8],
+        offer: &[u8],
+    ) -> Result<Accepted, Error> {
         let (mut context, mut client) = (self.owned(Kind::Context), self.owned(Kind::Name));
         // SAFETY: as in `acquire`. The library only reads the token.
         let token = self.output(|minor, out| unsafe {
@@ -235,6 +252,9 @@ impl Library {
                 null_mut(),
             )
         })?;
+        if let Some(server) = server {
+            self.check_server(&context, server)?;
+        }
         // SAFETY: the library has set the name, because the context is complete.
         let name = self.output(|minor, out| unsafe { (self.gss_display_name)(minor, client.raw, out, null_mut()) })?;
         let principal = String::from_utf8(name).map_err(|_| Error::other("the client's principal is not UTF-8"))?;
@@ -276,13 +296,38 @@ impl Library {
         self.wrap_with(&self.restore(context)?, message)
     }
 
-    /// Verifies a context's only incoming message.
-    pub(super) fn unwrap(&self, context: &Context, token: &[u8]) -> Result<Vec<u8>, Error> {
+    /// Verifies a context's only incoming message. The outer error is this machine's, and the inner one is about the token.
+    pub(super) fn unwrap(&self, context: &Context, token: &[u8]) -> Result<Result<Vec<u8>, Error>, Error> {
         let context = self.restore(context)?;
         // SAFETY: as in `acquire`. The library only reads the token.
-        self.output(|minor, out| unsafe {
+        let message = self.output(|minor, out| unsafe {
             (self.gss_unwrap)(minor, context.raw, &buffer(token), out, null_mut(), null_mut())
-        })
+        });
+        Ok(message)
+    }
+
+    /// Whether `krb5.conf` can be parsed. A missing file counts as empty.
+    pub(super) fn has_valid_config(&self) -> bool {
+        self.with_krb5(|_| Some(())).is_some()
+    }
+
+    /// The realm of `host` in `[domain_realm]` of `krb5.conf`.
+    pub(super) fn host_realm(&self, host: &str) -> Option<String> {
+        let host = c_string(host).ok()?;
+        let realm = self.with_krb5(|krb5| {
+            let mut realms: *mut *mut c_char = null_mut();
+            // SAFETY: on success `realms` is a list of C strings that ends with null. The first is copied before it is freed.
+            unsafe {
+                if (self.krb5_get_host_realm)(krb5, host.as_ptr(), &mut realms) != 0 {
+                    return None;
+                }
+                let first = *realms;
+                let realm = (!first.is_null()).then(|| CStr::from_ptr(first).to_string_lossy().into_owned());
+                (self.krb5_free_host_realm)(krb5, realms);
+                realm
+            }
+        });
+        realm.filter(|it| !it.is_empty())
     }
 
     /// `default_realm` of `krb5.conf`.
@@ -335,6 +380,33 @@ impl Library {
             (self.gss_import_name)(minor, &buffer(text.as_bytes()), &oid(kind), &mut name.raw)
         })?;
         Ok(name)
+    }
+
+    /// Fails unless a key of `server` has decrypted the ticket of an accepted context.
+    fn check_server(&self, context: &Owned<'_>, server: &str) -> Result<(), Error> {
+        let (expected, mut actual) = (self.import(&Name::Principal(server.to_owned()))?, self.owned(Kind::Name));
+        // SAFETY: as in `acquire`.
+        self.call(|minor| unsafe {
+            (self.gss_inquire_context)(
+                minor,
+                context.raw,
+                null_mut(),
+                &mut actual.raw,
+                null_mut(),
+                null_mut(),
+                null_mut(),
+                null_mut(),
+                null_mut(),
+            )
+        })?;
+        let mut is_equal: c_int = 0;
+        // SAFETY: as in `acquire`.
+        self.call(|minor| unsafe { (self.gss_compare_name)(minor, actual.raw, expected.raw, &mut is_equal) })?;
+        if is_equal == 0 {
+            let minor = (PROTOCOL_ERRORS_BASE + i32::from(BAD_KEY_VERSION)).cast_unsigned();
+            return Err(Error { minor, text: "the key that fits belongs to another principal".to_owned() });
+        }
+        Ok(())
     }
 
     fn wrap_with(&self, context: &Owned<'_>, message: &[u8]) -> Result<Vec<u8>, Error> {
@@ -430,6 +502,11 @@ impl Error {
     /// The number of the error in RFC 4120, if it has one.
     pub(super) fn protocol_code(&self) -> Option<u8> {
         u8::try_from(self.minor.cast_signed().wrapping_sub(PROTOCOL_ERRORS_BASE)).ok().filter(|code| *code < 128)
+    }
+
+    /// Whether no KDC could handle the request.
+    pub(super) fn is_kdc_unavailable(&self) -> bool {
+        KDC_UNAVAILABLE.contains(&self.minor.cast_signed())
     }
 
     /// Whether a system call has failed.

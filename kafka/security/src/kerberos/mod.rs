@@ -22,7 +22,8 @@ mod workers;
 
 pub use acceptor::{Acceptor, AcceptorConfig, Exchange, Outcome};
 pub(crate) use initiator::Initiator;
-pub(crate) use library::Context;
+pub(crate) use tickets::Attempt;
+pub(crate) use workers::answer_within;
 pub use workers::{Job, LoginStep, Workers};
 
 /// The name of the SASL mechanism.

@@ -2,22 +2,31 @@
 //!
 //! A keytab's tickets are kept in memory. A renewal fills a new cache, with a ticket for each broker that the old one had, and
 //! then replaces the old one. So a login to a known broker never waits for the KDC while its ticket lasts.
+//!
+//! A failed login brings the renewal forward, because a clock step or a broker's new key can end a ticket early.
 
-use super::entry::Entry;
+use super::entry::{self, Entry};
 use super::library::{self, Context, Error, Name, Usage};
 use super::lock;
 use crate::settings::{Keys, SettingError};
 use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Once, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// The minimum interval between failed attempts to get a ticket-granting ticket.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The renewal thread ends at most this long after its credentials were dropped.
-const SLEEP_MAX: Duration = Duration::from_secs(10);
+/// The renewal thread notices a failed login, or that its credentials were dropped, within this time.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// `kinit` is killed after this time. It is enough for the library to give up on a KDC by itself.
+const KINIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Part of each error that the KDC's absence causes.
+pub(super) const KDC_UNAVAILABLE: &str = "the KDC is unavailable";
 /// A cache remembers tickets for this many brokers. Logins to further ones work, but may wait for the KDC.
 const HOSTS_MAX: usize = 4096;
 
@@ -54,10 +63,37 @@ struct Cache {
     name: Option<String>,
     /// Whether this process has created it, and has to free it.
     is_own: bool,
+    created_at: Instant,
     renew_at: Instant,
     expires_at: Instant,
+    /// Whether a login with these tickets has failed.
+    is_suspect: Arc<AtomicBool>,
     /// By host: the service's name that the KDC knows, and when its ticket expires.
     services: Mutex<BTreeMap<String, (Name, Instant)>>,
+}
+
+/// A login that has sent its ticket. Dropping it unconfirmed marks the tickets as suspect, since a broker that lacks the key
+/// only closes the connection.
+#[derive(Debug)]
+pub(crate) struct Attempt {
+    pub(super) context: Context,
+    is_confirmed: AtomicBool,
+    is_suspect: Arc<AtomicBool>,
+}
+
+impl Attempt {
+    /// Records that the broker has accepted the ticket.
+    pub(super) fn confirm(&self) {
+        self.is_confirmed.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if !self.is_confirmed.load(Ordering::Relaxed) {
+            self.is_suspect.store(true, Ordering::Relaxed);
+        }
+    }
 }
 
 impl Renewal {
@@ -91,7 +127,7 @@ impl TicketSource {
     pub(super) fn check(&self) -> Result<(), String> {
         match &self.entry {
             Entry::Keytab(keytab) => keytab.check(),
-            Entry::Cache { .. } => library::load().map(drop),
+            Entry::Cache { .. } => entry::check_library(),
         }
     }
 
@@ -101,8 +137,8 @@ impl TicketSource {
         lock(&self.current).as_deref().is_some_and(|cache| now < cache.expires_at && is_valid(cache))
     }
 
-    /// Returns the first token for the broker at `host`, and its context; blocks.
-    pub(super) fn initiate(self: &Arc<Self>, host: &str) -> Result<(Vec<u8>, Context), String> {
+    /// Returns the first token for the broker at `host`; blocks.
+    pub(super) fn initiate(self: &Arc<Self>, host: &str) -> Result<(Vec<u8>, Attempt), String> {
         let cache = self.valid_cache()?;
         self.renewal_thread.call_once(|| {
             let source = Arc::downgrade(self);
@@ -111,16 +147,31 @@ impl TicketSource {
             }
         });
 
-        let known = lock(&cache.services).get(host).map(|(name, _)| vec![name.clone()]);
-        let mut unknown = None;
-        for name in known.unwrap_or_else(|| self.names(host)) {
-            match self.initiate_with(&cache, host, &name)? {
-                Ok(first) => return Ok(first),
-                Err(error) if error.protocol_code() == Some(UNKNOWN_SERVER) => _ = unknown.get_or_insert(error),
-                Err(error) => {
-                    return Err(format!("no Kerberos ticket for {}/{host}: {}", self.service, explained(&error)));
-                }
+        let is_suspect = Arc::clone(&cache.is_suspect);
+        match self.first_token(&cache, host) {
+            Ok((token, context)) => Ok((token, Attempt { context, is_confirmed: AtomicBool::new(false), is_suspect })),
+            Err(why) => {
+                is_suspect.store(true, Ordering::Relaxed);
+                Err(why)
             }
+        }
+    }
+
+    /// Tries each name of the service, unless the KDC is unavailable.
+    fn first_token(&self, cache: &Cache, host: &str) -> Result<(Vec<u8>, Context), String> {
+        let known = lock(&cache.services).get(host).map(|(name, _)| vec![name.clone()]);
+        let no_ticket = |error: &Error| format!("no Kerberos ticket for {}/{host}: {}", self.service, explained(error));
+        let (mut unknown, mut other) = (None, None);
+        for name in known.unwrap_or_else(|| self.names(host)) {
+            match self.initiate_with(cache, host, &name)? {
+                Ok(first) => return Ok(first),
+                Err(error) if error.is_kdc_unavailable() => return Err(no_ticket(&error)),
+                Err(error) if error.protocol_code() == Some(UNKNOWN_SERVER) => _ = unknown.get_or_insert(error),
+                Err(error) => _ = other.get_or_insert(error),
+            }
+        }
+        if let Some(error) = other {
+            return Err(no_ticket(&error));
         }
         Err(format!(
             "the KDC does not know the service {}/{host}; check sasl.kerberos.service.name, and use the host name of the \
@@ -130,13 +181,18 @@ impl TicketSource {
         ))
     }
 
-    /// The names that the service may have. Java's clients use the host as it is written, or the name of an IP address.
-    /// librdkafka lets the library canonicalize it and choose the realm.
+    /// The names that the service may have. Java's clients use the host as it is written, or the name of an IP address, in
+    /// the realm of `[domain_realm]` or else the default one. librdkafka lets the library canonicalize it and choose the realm.
     fn names(&self, host: &str) -> Vec<Name> {
         let host = host.parse().ok().and_then(library::host_name).into_iter().chain([host.to_owned()]);
         let forms = |host: String| {
             let host = host.trim_end_matches('.').to_ascii_lowercase();
-            [Name::Principal(format!("{}/{host}", self.service)), Name::HostBased(format!("{}@{host}", self.service))]
+            let realm = library::load().ok().and_then(|library| library.host_realm(&host));
+            let realm = realm.map(|it| format!("@{it}")).unwrap_or_default();
+            [
+                Name::Principal(format!("{}/{host}{realm}", self.service)),
+                Name::HostBased(format!("{}@{host}", self.service)),
+            ]
         };
         host.flat_map(forms).collect()
     }
@@ -209,7 +265,8 @@ impl TicketSource {
 
         // The cache exists before the login, so that a failure frees it too.
         let now = Instant::now();
-        let mut cache = Cache { name, is_own, renew_at: now, expires_at: now, services: Mutex::default() };
+        let (is_suspect, services) = (Arc::default(), Mutex::default());
+        let mut cache = Cache { name, is_own, created_at: now, renew_at: now, expires_at: now, is_suspect, services };
         let lifetime = self.open(cache.name.as_deref(), &keytab)?.lifetime;
         if lifetime.is_zero() {
             return Err("the Kerberos ticket has expired; run kinit, and check the clock".to_owned());
@@ -233,8 +290,8 @@ impl TicketSource {
         let services = lock(&old.services).clone();
         for (host, (name, _)) in services {
             match self.initiate_with(&cache, &host, &name)? {
-                Err(error) if error.protocol_code() != Some(UNKNOWN_SERVER) => return Err(explained(&error)),
-                // A broker that was removed is forgotten.
+                Err(error) if error.is_kdc_unavailable() => return Err(explained(&error)),
+                // A broker whose principal was removed or disabled is forgotten.
                 _ => {}
             }
         }
@@ -249,11 +306,8 @@ impl TicketSource {
             return Ok(());
         }
         let options = cache.name.iter().flat_map(|name| ["-c", name]);
-        match Command::new(kinit).arg("-R").args(options).stdin(Stdio::null()).output() {
-            Ok(output) if output.status.success() => Ok(()),
-            Ok(output) => Err(crate::printable(String::from_utf8_lossy(&output.stderr).trim())),
-            Err(error) => Err(format!("sasl.kerberos.kinit.cmd: cannot run {kinit}: {error}")),
-        }
+        run_within(Command::new(kinit).arg("-R").args(options), KINIT_TIMEOUT)
+            .map_err(|error| format!("sasl.kerberos.kinit.cmd: {kinit}: {error}"))
     }
 }
 
@@ -273,7 +327,10 @@ fn keep_renewed(source: &Weak<TicketSource>) {
     while let Some(source) = source.upgrade()
         && let Some(cache) = source.cache()
     {
-        let pause = cache.renew_at.max(retry_at).saturating_duration_since(Instant::now());
+        let early = cache.created_at.checked_add(source.renewal.interval_min);
+        let early = early.filter(|_| cache.is_suspect.load(Ordering::Relaxed));
+        let due_at = early.map_or(cache.renew_at, |at| at.min(cache.renew_at));
+        let pause = due_at.max(retry_at).saturating_duration_since(Instant::now());
         if pause.is_zero() {
             let result = source.renew(&cache);
             let (left, interval) =
@@ -290,8 +347,36 @@ fn keep_renewed(source: &Weak<TicketSource>) {
     }
 }
 
+/// Runs a program, and kills it after `timeout`. If it fails, the error has its standard error.
+fn run_within(command: &mut Command, timeout: Duration) -> io::Result<()> {
+    // Unlike a pipe, a socket can be read without waiting for the program's own children.
+    let (mut reader, writer) = UnixStream::pair()?;
+    reader.set_nonblocking(true)?;
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(OwnedFd::from(writer)).spawn()?;
+
+    let started = Instant::now();
+    while child.try_wait()?.is_none() {
+        if started.elapsed() >= timeout {
+            child.kill()?;
+            child.wait()?;
+            return Err(io::Error::other(format!("killed after {} ms", timeout.as_millis())));
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+    let status = child.wait()?;
+    if status.success() {
+        return Ok(());
+    }
+
+    let mut text = Vec::new();
+    // This ends with `WouldBlock`, after all that was written.
+    let _ = reader.read_to_end(&mut text);
+    Err(io::Error::other(format!("{status}: {}", crate::printable(String::from_utf8_lossy(&text).trim()))))
+}
+
 fn explained(error: &Error) -> String {
     match error.protocol_code() {
+        _ if error.is_kdc_unavailable() => format!("{KDC_UNAVAILABLE}: {error}"),
         Some(CLOCK_SKEW) => format!("{error}; synchronize the clocks of this machine and the KDC"),
         _ => error.to_string(),
     }
@@ -300,6 +385,17 @@ fn explained(error: &Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_kinit_that_hangs_is_killed() {
+        let run = |script: &str, timeout_ms: u64| {
+            let result = run_within(Command::new("sh").args(["-c", script]), Duration::from_millis(timeout_ms));
+            result.map_err(|error| error.to_string())
+        };
+        assert_eq!(run("true", 60_000), Ok(()));
+        assert_eq!(run("echo expired >&2; exit 1", 60_000), Err("exit status: 1: expired".to_owned()));
+        assert_eq!(run("exec sleep 60", 50), Err("killed after 50 ms".to_owned()));
+    }
 
     #[test]
     fn a_ticket_is_renewed_before_it_expires() {

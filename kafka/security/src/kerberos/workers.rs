@@ -1,8 +1,10 @@
 //! The threads that call the GSSAPI library for a node's shards. Their number and their queues are fixed.
 //!
-//! There are three pools, so that neither a KDC that hangs nor a flood of clients delays the logins between nodes.
+//! Each listener has a pool, and the node's own logins have two. So neither a flood of clients on another listener nor a KDC
+//! that hangs delays the logins between nodes.
 
 use super::acceptor::{Acceptor, AcceptorConfig};
+use super::tickets::KDC_UNAVAILABLE;
 use super::{library, lock};
 use crate::sasl::client::{Login, Progress};
 use std::collections::BTreeMap;
@@ -10,6 +12,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
 
 /// The most bytes that wait in a pool's queue.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
@@ -34,7 +37,7 @@ pub type LoginStep = Result<(Login, Progress), String>;
 pub struct Job<T>(Arc<Mutex<Option<T>>>);
 
 /// Threads that share a queue.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Pool {
     queue: mpsc::Sender<Box<dyn FnOnce() + Send>>,
     queued_bytes: Arc<AtomicUsize>,
@@ -43,10 +46,13 @@ pub(super) struct Pool {
 impl Workers {
     /// Starts the threads. They inherit the caller's CPU affinity, so it must not be a shard.
     pub fn start(listeners: BTreeMap<String, AcceptorConfig>, log_dirs: &[PathBuf]) -> io::Result<Workers> {
-        let pool = Pool::start("kerberos-accept", if listeners.is_empty() { 0 } else { 2 })?;
-        let acceptor = |(name, config)| (name, Arc::new(Acceptor::new(config, log_dirs, pool.clone())));
+        let mut acceptors = BTreeMap::new();
+        for (name, config) in listeners {
+            let acceptor = Acceptor::new(config, log_dirs, Pool::start("kerberos-accept", 2)?);
+            acceptors.insert(name, Arc::new(acceptor.map_err(io::Error::other)?));
+        }
         Ok(Workers {
-            acceptors: listeners.into_iter().map(acceptor).collect(),
+            acceptors,
             with_ticket: Pool::start("kerberos-login", 1)?,
             with_kdc: Pool::start("kerberos-kdc", 2)?,
         })
@@ -63,6 +69,22 @@ impl Workers {
         let job = pool.submit(response.len(), move || login.answered(&response).map(|progress| (login, progress)));
         job.unwrap_or_else(|| Job::done(Err("too many Kerberos logins are waiting; is the KDC reachable?".to_owned())))
     }
+}
+
+/// Calls [`Login::answered`] for a blocking client. The library has no timeout, so it runs on a thread that is abandoned if
+/// it takes too long. The outer error means that the KDC is unavailable, which is no rejection.
+pub(crate) fn answer_within(mut login: Login, response: Vec<u8>, timeout: Duration) -> io::Result<LoginStep> {
+    let (sender, receiver) = mpsc::channel::<LoginStep>();
+    library::spawn_without_signals("kerberos-kdc", move || {
+        let step = login.answered(&response).map(|progress| (login, progress));
+        let _ = sender.send(step);
+    })?;
+    let why = match receiver.recv_timeout(timeout) {
+        Ok(Err(why)) if why.contains(KDC_UNAVAILABLE) => why,
+        Ok(step) => return Ok(step),
+        Err(_) => format!("{KDC_UNAVAILABLE}: it has issued no Kerberos ticket within {} ms", timeout.as_millis()),
+    };
+    Err(io::Error::new(io::ErrorKind::HostUnreachable, why))
 }
 
 impl<T> Job<T> {

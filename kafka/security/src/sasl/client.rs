@@ -8,7 +8,7 @@ use super::scram::{Challenge, First, Hash, ITERATIONS, Salted, WORD_LEN};
 use super::{Mechanism, SPOKEN};
 use crate::acl::Groups;
 use crate::acl::principal::Principal;
-use crate::kerberos::{self, Context, Initiator};
+use crate::kerberos::{self, Attempt, Initiator};
 use crate::settings::{Keys, SettingError};
 use crate::{Secret, is_same, printable};
 use protocol::client::{Api, InFlight};
@@ -191,7 +191,7 @@ enum Awaits {
     Handshake,
     Challenge(First),
     /// GSSAPI's offer of security layers.
-    Offer(Context),
+    Offer(Arc<Attempt>),
     /// Exactly this final message.
     End(Secret<String>),
     /// The end of an OAUTHBEARER exchange whose error, kept here, was acknowledged. Only then does a broker log the reason.
@@ -218,6 +218,11 @@ impl Login {
     /// Whether [`Login::answered`] may wait for the KDC.
     pub(crate) fn needs_kdc(&self) -> bool {
         matches!((&self.awaits, &self.credentials.0), (Awaits::Handshake, Proof::Kerberos(it)) if !it.has_ticket(&self.host))
+    }
+
+    /// Whether a Kerberos ticket was sent, and has had no response yet.
+    pub(crate) fn has_sent_ticket(&self) -> bool {
+        matches!(self.awaits, Awaits::Offer(_))
     }
 
     /// Handles a response frame without its length prefix. The error is a message for the operator.
@@ -247,8 +252,8 @@ impl Login {
                         (Awaits::Challenge(first), message)
                     }
                     Proof::Kerberos(initiator) => {
-                        let (token, context) = initiator.first_token(&self.host)?;
-                        return Ok(self.send(Awaits::Offer(context), &token));
+                        let (token, attempt) = initiator.first_token(&self.host)?;
+                        return Ok(self.send(Awaits::Offer(Arc::new(attempt)), &token));
                     }
                     Proof::Proxy(_) => return Err("this connection cannot act for another user".to_owned()),
                 }
@@ -264,8 +269,8 @@ impl Login {
                 let (last, signature) = salted.get_or_insert_with(salt).prove(first, &challenge);
                 (Awaits::End(Secret(signature)), last)
             }
-            (Awaits::Offer(context), _) => {
-                let token = Initiator::last_token(context, &binary_message(response)?.0)?;
+            (Awaits::Offer(attempt), _) => {
+                let token = Initiator::last_token(attempt, &binary_message(response)?.0)?;
                 return Ok(self.send(Awaits::End(Secret::default()), &token));
             }
             (Awaits::End(expected), proof) => {

@@ -48,6 +48,11 @@ impl Rules {
         rules.iter().enumerate().map(parse).collect::<Result<_, _>>().map(Rules)
     }
 
+    /// Whether a rule depends on the default realm.
+    pub(super) fn has_default(&self) -> bool {
+        self.0.iter().any(|rule| matches!(rule, Rule::Default))
+    }
+
     /// Returns the user name of `principal`, or why it has none.
     pub(super) fn apply(&self, principal: &str, default_realm: &str) -> Result<String, String> {
         let Some((name, realm)) = principal.split_once('@') else { return Ok(principal.to_owned()) };

@@ -20,6 +20,8 @@ pub use engine::io::is_fuse;
 pub use node_storage::sys::{HeldBy, free_bytes, held_by, lock_holder, lock_whole};
 
 const THIS_THREAD: Pid = Pid::from_raw(0);
+/// Linux's limit on a process's supplementary groups.
+const GROUPS_MAX: usize = 1 << 16;
 
 /// The cores that this thread may run on, in ascending order.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
@@ -186,6 +188,73 @@ pub(crate) fn hostname() -> Option<String> {
     std::fs::read_to_string("/proc/sys/kernel/hostname").ok().map(|name| name.trim().to_owned())
 }
 
+/// Makes a command of root run as another user, with that user's supplementary groups, as a service manager would.
+pub(crate) fn set_user(command: &mut Command, uid: u32, gid: u32) {
+    let groups = groups_of(uid, gid);
+    let switch = move || {
+        set_groups(&groups)?;
+        // SAFETY: the call takes no pointer.
+        check(unsafe { libc::setgid(gid) })?;
+        // SAFETY: the call takes no pointer.
+        check(unsafe { libc::setuid(uid) })
+    };
+    // SAFETY: the closure makes only system calls, which are safe between fork and exec.
+    unsafe { command.pre_exec(switch) };
+}
+
+/// Calls `work`. If this process is root's, the calling thread has another user's file permissions meanwhile.
+pub(crate) fn with_file_access_of(uid: u32, gid: u32, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    // SAFETY: neither call takes a pointer.
+    let (own_uid, own_gid) = unsafe { (libc::geteuid(), libc::getegid()) };
+    if own_uid != 0 || uid == 0 {
+        return work();
+    }
+    let switch = |uid: u32, gid: u32, groups: &[u32]| {
+        // SAFETY: neither call takes a pointer. Both affect only this thread, and root can undo them.
+        unsafe {
+            libc::setfsgid(gid);
+            libc::setfsuid(uid);
+        }
+        set_groups(groups)
+    };
+
+    let mut own_groups = vec![0_u32; GROUPS_MAX];
+    // SAFETY: the list has room for that many groups.
+    let count = unsafe { libc::getgroups(GROUPS_MAX as libc::c_int, own_groups.as_mut_ptr()) };
+    own_groups.truncate(usize::try_from(count).unwrap_or(0));
+
+    let result = switch(uid, gid, &groups_of(uid, gid)).and_then(|()| work());
+    switch(own_uid, own_gid, &own_groups)?;
+    result
+}
+
+/// `gid`, and the user's groups if the user database has any.
+fn groups_of(uid: u32, gid: u32) -> Vec<u32> {
+    let (mut entry, mut text) = (MaybeUninit::<libc::passwd>::zeroed(), vec![0_u8; 1 << 16]);
+    let mut found: *mut libc::passwd = std::ptr::null_mut();
+    let (mut groups, mut count) = (vec![0_u32; GROUPS_MAX], GROUPS_MAX as libc::c_int);
+    // SAFETY: each buffer has the stated size. `found` is null or points to `entry`, whose strings are in `text`.
+    let is_listed = unsafe {
+        libc::getpwuid_r(uid, entry.as_mut_ptr(), text.as_mut_ptr().cast(), text.len(), &mut found) == 0
+            && !found.is_null()
+            && libc::getgrouplist((*found).pw_name, (*found).pw_gid, groups.as_mut_ptr(), &mut count) >= 0
+    };
+    groups.truncate(if is_listed { usize::try_from(count).unwrap_or(0) } else { 0 });
+    groups.push(gid);
+    groups
+}
+
+/// Sets the supplementary groups of this thread only, unlike libc's function. A user namespace may forbid that, which is
+/// no error.
+fn set_groups(groups: &[u32]) -> io::Result<()> {
+    // SAFETY: the kernel only reads the list, which has that length.
+    if unsafe { libc::syscall(libc::SYS_setgroups, groups.len(), groups.as_ptr()) } == 0 {
+        return Ok(());
+    }
+    let error = io::Error::last_os_error();
+    if error.raw_os_error() == Some(libc::EPERM) { Ok(()) } else { Err(error) }
+}
+
 /// Starts a program in a new session, so that it survives its terminal.
 pub fn spawn_in_session(command: &mut Command) -> io::Result<Child> {
     let leave = || setsid().map(drop).map_err(io::Error::from);
@@ -224,6 +293,22 @@ fn check(result: libc::c_int) -> io::Result<()> {
 mod tests {
     use super::*;
     use std::os::unix::process::ExitStatusExt;
+
+    #[test]
+    fn root_takes_on_another_users_permissions() {
+        use std::os::unix::fs::{MetadataExt, PermissionsExt};
+        const USER: u32 = 54_321;
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        std::fs::set_permissions(file.path(), std::fs::Permissions::from_mode(0o600)).expect("it is ours");
+        let is_root = file.path().metadata().expect("it exists").uid() == 0;
+        let read = || std::fs::read(file.path()).map(drop);
+        assert_eq!(with_file_access_of(USER, USER, read).is_err(), is_root);
+        assert!(read().is_ok());
+
+        let mut command = Command::new("id");
+        set_user(command.arg("-G"), USER, USER);
+        assert_eq!(command.output().ok().map(|it| it.stdout), is_root.then(|| b"54321\n".to_vec()));
+    }
 
     #[test]
     fn a_dependent_process_does_not_outlive_its_parent() {

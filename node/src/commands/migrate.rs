@@ -18,6 +18,7 @@ use migrate::server::{Server, ServerInfo};
 use migrate::{show, step, voters};
 use std::ffi::OsString;
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Child, Command};
 
@@ -72,7 +73,9 @@ fn load(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
 /// As [`load`], but also fails for what only a start would notice, so that Kafka is not stopped in vain.
 fn load_to_start(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
     let node = configured(file, options)?;
-    crate::kerberos::check(&node.config)
+    // Root can read every keytab, and Ringlog will run as the owner of the log directories.
+    std::fs::metadata(&node.config.data_dirs[0])
+        .and_then(|dir| sys::with_file_access_of(dir.uid(), dir.gid(), || crate::kerberos::check(&node.config)))
         .map_err(|error| Failure::failed(format!("Ringlog would not start with this file: {error}")))?;
     Ok(Box::new(node))
 }
@@ -152,6 +155,10 @@ impl Server for Configured {
 
     fn is_started_by(&self, command_line: &[String]) -> bool {
         Cli::served_by(command_line.iter().map(OsString::from).collect()).is_some()
+    }
+
+    fn set_user(&self, command: &mut Command, uid: u32, gid: u32) {
+        sys::set_user(command, uid, gid);
     }
 
     fn spawn_in_session(&self, command: &mut Command) -> io::Result<Child> {

@@ -9,7 +9,6 @@ use protocol::btree::CollectBTree;
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -160,7 +159,7 @@ impl Local {
         let (metadata, own_uid) =
             (fs::metadata(dir).map_err(failed)?, fs::metadata("/proc/self").map_err(failed)?.uid());
         if own_uid == 0 && metadata.uid() != 0 {
-            command.uid(metadata.uid()).gid(metadata.gid());
+            self.server.set_user(&mut command, metadata.uid(), metadata.gid());
         } else if own_uid != metadata.uid() {
             return Err(Failure::failed(format!("{} belongs to user {}", dir.display(), metadata.uid()))
                 .hint("run this as that user, or as root"));

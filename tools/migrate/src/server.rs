@@ -7,6 +7,7 @@ use client::failure::Failure;
 use client::{Address, Transport};
 use std::ffi::OsString;
 use std::io;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
@@ -40,6 +41,10 @@ pub trait Server {
     fn needs_join(&self) -> bool;
     /// Whether a command line starts a Ringlog broker.
     fn is_started_by(&self, command_line: &[String]) -> bool;
+    /// Makes a command of root run as another user.
+    fn set_user(&self, command: &mut Command, uid: u32, gid: u32) {
+        command.uid(uid).gid(gid);
+    }
     /// Starts a process that outlives this one's terminal.
     fn spawn_in_session(&self, command: &mut Command) -> io::Result<Child>;
     /// Starts a process that is killed when this one ends.

@@ -44,6 +44,7 @@ pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
     let mut surveyor = args.node_args.surveyor(Some(&local), io)?;
     let survey = surveyor.survey()?;
     if holder.program == Program::Kafka {
+        note_jvm_options(io);
         check_preconditions(args, &local, &holder, &mut surveyor, &survey, Program::Ringlog)?;
     }
     if let Some(why) = judge::health_problem(&survey, None) {
@@ -56,6 +57,13 @@ pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
         }
     }
     Ok(())
+}
+
+/// The checks see this command's `KAFKA_OPTS`, which a service does not inherit.
+fn note_jvm_options(io: &mut Io<'_>) {
+    if std::env::var("KAFKA_OPTS").is_ok_and(|options| options.contains("-Djava.security.")) {
+        io.notice("a service needs this KAFKA_OPTS too; the package's service reads it from /etc/default/ringlog");
+    }
 }
 
 /// Fails with every problem that prevents this node from switching to `to` and that waiting does not fix.
@@ -120,6 +128,9 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
             .hint("specify how to start Kafka, as in --start 'bin/kafka-server-start.sh -daemon server.properties'"));
     }
     let log = (running_program != Some(to) && args.start.is_none()).then(|| local.open_log()).transpose()?;
+    if to == Program::Ringlog && running_program != Some(to) && args.start.is_some() {
+        note_jvm_options(io);
+    }
     let mut surveyor = None;
     if running_program.is_some_and(|program| program != to) {
         stop(args, &local, to, &mut surveyor, io)?;

@@ -14,6 +14,7 @@ use std::time::Duration;
 pub fn main() -> ExitCode {
     version::init();
     abort_on_panic();
+    sys::adopt_krb5_config();
     sys::exit_on_stop_signals_as_init();
     let _gateways = gateway::lend_to_commands();
     let args: Vec<OsString> = std::env::args_os().collect();
@@ -47,7 +48,6 @@ pub fn main() -> ExitCode {
         }
         Err(error) => error.exit(),
     };
-    sys::adopt_krb5_config();
     if matches!(command, Command::Start(_) | Command::Script(_) | Command::Gateway(_)) {
         sys::reserve_descriptors();
     }

@@ -4,6 +4,7 @@ use crate::config::listener_security::{Security, read_jaas};
 use crate::config::{Config, Environment};
 use security::Keys;
 use security::internal::kerberos::{AcceptorConfig, Workers};
+use security::listener::Certificates;
 use security::sasl::client::Credentials;
 use std::collections::BTreeMap;
 use std::io;
@@ -22,6 +23,13 @@ pub(crate) fn start(config: &Config) -> io::Result<Option<Arc<Workers>>> {
     let listeners = listeners(config)?;
     if listeners.is_empty() && !logins(config)?.iter().any(|login| login.is_kerberos()) {
         return Ok(None);
+    }
+
+    let has_registry = config.statics.get("schema.registry.listener").is_some_and(|it| !it.trim().is_empty());
+    let mut served = config.listeners.iter().filter_map(|it| config.security.listeners.get(&it.name));
+    let has_other_login = served.any(|it| !it.offers.is_empty() || it.certificates != Certificates::None);
+    if has_registry && !listeners.is_empty() && !has_other_login {
+        tracing::warn!("nobody can log in to the schema registry, which has no Kerberos; add SCRAM to a listener");
     }
     Ok(Some(Arc::new(Workers::start(listeners, &config.data_dirs)?)))
 }

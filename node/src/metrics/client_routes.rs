@@ -59,7 +59,7 @@ pub(super) fn of(
     let is_internal = |name: &str| broker.inter_broker_listener() == Some(name);
     let anonymous = listeners().filter(|(_, it)| !it.has_login()).min_by_key(|(it, _)| !is_internal(&it.name));
     let guests = match with_login.or(anonymous) {
-        None => Err("the console has no login for these listeners. A certificate needs admin.listener=https://HOST:PORT and ssl.client.auth, an OAuth token needs HTTPS or loopback, and a listener that needs both a certificate and SASL cannot be used".to_owned()),
+        None => Err("the console has no login for these listeners. Kerberos is not supported, a certificate needs admin.listener=https://HOST:PORT and ssl.client.auth, an OAuth token needs HTTPS or loopback, and a listener that needs both a certificate and SASL cannot be used".to_owned()),
         Some((listener, _)) if with_login.is_none() && !broker.has_inter_broker_listener() => {
             Ok(UserRoute { settings: settings(listener, over_loopback(LoopbackUser::Anonymous)), mechanisms: Vec::new() })
         }

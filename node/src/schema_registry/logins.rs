@@ -80,9 +80,9 @@ impl Logins {
             Some(others) => {
                 others.verify_certificate(credentials.certificates).map(without_groups).map_err(Rejection::Invalid)
             }
-            None if self.is_required => {
-                Err(Rejection::Invalid("send the credentials of a user of the brokers".to_owned()))
-            }
+            None if self.is_required => Err(Rejection::Invalid(
+                "send the credentials of a user of the brokers; Kerberos is not supported".to_owned(),
+            )),
             None => Ok((None, Groups::default())),
         }
     }

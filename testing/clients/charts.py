@@ -17,7 +17,7 @@ BUCKET = {"tieredStorage": {"url": "s3://history", "endpoint": "http://127.0.0.1
 KEY_FILE = {"tieredStorage": {"url": "gs://history", "secretName": "bucket"}}
 REGISTRY = {"schemaRegistry": {"enabled": True}}
 BACKUP = BUCKET | {"backup": {"enabled": True, "secretName": "backup"}}
-KERBEROS = SINGLE | {"kerberos": {"secretName": "realm"}}
+KERBEROS = SINGLE | {"tls": {"secretName": "certificate"}, "kerberos": {"secretName": "realm"}}
 EXTRAS = {"commonLabels": {"team": "shop"}, "podLabels": {"tier": "log"}, "extraVolumes": [{"name": "keytab", "secret": {"secretName": "kerberos"}}],
           "extraVolumeMounts": [{"name": "keytab", "mountPath": "/mnt/kerberos"}], "initContainers": [{"name": "prepare", "image": "tools"}],
           "sidecars": [{"name": "agent", "image": "agent"}]}

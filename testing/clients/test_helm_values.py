@@ -33,6 +33,7 @@ def test_the_resources_match_kubernetes_schemas(tmp_path):
     (SECURED | {"console": {"tokenSecretName": "a"}}, "without SASL"),
     (SINGLE | REGISTRY, "schemaRegistry.enabled needs tls.secretName"),
     ({"kerberos": KERBEROS["kerberos"]}, "kerberos.secretName needs sasl.secretName"),
+    (SINGLE | {"kerberos": KERBEROS["kerberos"]}, "kerberos.secretName needs tls.secretName"),
     ({"config": {"log.dirs": "/tmp"}}, "sets log.dirs itself"),
     ({"config": {"listeners": "A://:1"}}, "sets listeners itself"),
     ({"tieredStorage": {"url": "history"}}, "/tieredStorage/url"),

@@ -75,8 +75,9 @@ sasl:
 
 kerberos:
   # A Secret with krb5.conf, and with a keytab that has a key of SERVICE/HOST for the bootstrap address and for each pod's advertised host.
-  # It adds GSSAPI for clients, and needs sasl.secretName, because the nodes keep using SCRAM.
-  # Set sasl.kerberos.principal.to.local.rules in config.
+  # It adds GSSAPI for clients, and needs tls.secretName and sasl.secretName. The nodes keep using SCRAM.
+  # Principals that are named like a SCRAM super user, such as admin@REALM, are refused. List a Kerberos super user only in sasl.superUsers.
+  # Rules in config's sasl.kerberos.principal.to.local.rules must not map other principals to those names, or to ringlog-node.
   secretName: ""
 
 console:

@@ -72,6 +72,8 @@ labels:
     {{- fail "with SASL, schemaRegistry.enabled needs tls.secretName, because its clients send their passwords" }}
   {{- else if and (.kerberos).secretName (not .sasl.secretName) }}
     {{- fail "kerberos.secretName needs sasl.secretName, because the nodes authenticate to each other with SCRAM" }}
+  {{- else if and (.kerberos).secretName (not .tls.secretName) }}
+    {{- fail "kerberos.secretName needs tls.secretName, because a recorded login could be replayed against another pod" }}
   {{- else if has "ringlog-node" .sasl.users }}
     {{- fail "sasl.users: ringlog-node is reserved for the nodes" }}
   {{- else if and .rack.byNode (not .rack.enabled) }}

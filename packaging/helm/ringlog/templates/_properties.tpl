@@ -65,8 +65,19 @@ super.users=User:ringlog-node{{ range .Values.sasl.superUsers }};User:{{ . }}{{ 
 {{- end }}
 
 {{- if (.Values.kerberos).secretName }}
+{{- /* A principal must not become a SCRAM super user. A rule that leaves the realm in the name refuses it. */}}
+{{- $names := list "ringlog-node" }}
+{{- range .Values.sasl.superUsers }}
+  {{- if has . $.Values.sasl.users }}
+    {{- $names = append $names (regexReplaceAll "[^A-Za-z0-9_-]" . ".") }}
+  {{- end }}
+{{- end }}
+{{- $pattern := printf "%s@.*" (join "@.*|" $names) }}
+{{- $own := get (default dict .Values.config) "sasl.kerberos.principal.to.local.rules" | default "DEFAULT" }}
+{{- $rules := printf "RULE:[1:$1@$0](%s),RULE:[2:$1@$0](%s),%s" $pattern $pattern $own }}
 {{- range list "client" "external" }}
 listener.name.{{ . }}.sasl.enabled.mechanisms=SCRAM-SHA-512,GSSAPI
+listener.name.{{ . }}.sasl.kerberos.principal.to.local.rules={{ $rules | replace "\\" "\\\\" | replace "\n" "\\n" }}
 listener.name.{{ . }}.gssapi.sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/mnt/kerberos/keytab" principal="*";
 {{- end }}
 {{- end }}

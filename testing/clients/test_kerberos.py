@@ -113,6 +113,8 @@ def test_commands_take_credentials_from_every_source(realm, monkeypatch):
         topics(port, realm.client(settings={"sasl.jaas.config": cached}))
         realm.kinit("alice")
         topics(port, realm.client(settings=bare))
+        both = realm.jaas("alice", "/no/such/keytab").replace("storeKey", "useTicketCache")
+        topics(port, realm.client(settings={"sasl.jaas.config": both}))
 
 
 def test_rules_give_the_principal_of_acls(realm):
@@ -137,6 +139,18 @@ def test_a_start_names_what_is_missing(realm, monkeypatch):
     assert f"has no usable key for kafka/elsewhere@{REALM}" in refusal({ENTRY: realm.jaas("kafka/elsewhere")})
     assert f"needs a keytab in {ENTRY}" in refusal({ENTRY: ""})
     assert "rule 2: expected DEFAULT or" in refusal({"sasl.kerberos.principal.to.local.rules": "DEFAULT,RULE:x"})
+
+    assert "needs a principal's name instead of *" in refusal({ENTRY: realm.jaas("kafka/localhost").replace(SERVICE, "*")})
+
+    other = realm.folder / "other.conf"
+    with monkeypatch.context() as patch:
+        patch.setenv("KAFKA_OPTS", f"-Djava.security.krb5.realm={REALM}")
+        assert "-Djava.security.krb5.realm in KAFKA_OPTS is not supported" in refusal()
+        patch.setenv("KAFKA_OPTS", f"-Djava.security.krb5.conf={other}")
+        other.write_text("[libdefaults]\ndns_lookup_realm = false\n")
+        assert f"needs default_realm in {other}" in refusal()
+        other.write_text(f"includedir {realm.folder}/missing\n")
+        assert f"{other} or a file that it includes is unreadable" in refusal()
 
     # The loader finds this file before the library.
     (realm.folder / "libgssapi_krb5.so.2").touch()
@@ -172,7 +186,7 @@ def test_a_failed_login_names_its_cause(realm):
         node.says("clock skew")
 
         realm.keytab("kafka").unlink()
-        refusal({})
+        assert "instead of accepting the Kerberos ticket" in topics(node.clear, realm.client(), code=3)
         node.says(f"cannot read the keytab {realm.keytab('kafka')}")
 
 
@@ -225,6 +239,72 @@ def test_only_a_complete_exchange_authenticates(realm):
                 assert raw.response(sock).take("i") == 1 if is_valid else sock.recv(1) == b""
 
 
+def test_too_many_requests_behind_a_token_close_the_connection(realm):
+    with single(realm) as cluster:
+        node = cluster.start()[1]
+        with handshake(node.clear) as sock:
+            # Unlike Metadata, these requests are all dispatched at once.
+            sock.sendall(sized(struct.pack(">hhih", 36, 1, 7, -1) + sized(b"token")) + sized(struct.pack(">hhih", 18, 0, 8, -1)) * 65)
+            assert challenge(sock) is None
+        node.says("it sent too much before its Kerberos token was verified")
+
+
+def test_a_large_request_can_follow_the_last_raw_token(realm):
+    realm.kinit("alice")
+    with single(realm) as cluster, handshake(cluster.start()[1].clear, version=0) as sock:
+        login = Login()
+        sock.sendall(sized(login.ticket))
+        choice = login.choice(raw.receive(sock, struct.unpack(">i", raw.receive(sock, 4))[0]))
+        describe_groups = struct.pack(">hhihi", 15, 0, 7, -1, 40) + raw.string("g" * 20_000) * 40
+        sock.sendall(sized(choice) + sized(describe_groups))
+        assert raw.response(sock).take("i") > 0
+
+
+def test_a_key_with_a_wrong_version_number_works_only_for_its_principal(realm):
+    realm.add("other/localhost"), realm.kinit("alice")
+    realm.kadmin("ktadd", "-norandkey", "-k", realm.keytab("kafka"), "other/localhost")
+    for name in ("kafka/localhost", "other/localhost"):
+        realm.kadmin("modprinc", "-kvno", "9", name)
+    with single(realm) as cluster:
+        node = cluster.start()[1]
+        topics(node.clear, realm.client())
+
+        # A ticket names its service in clear text.
+        with handshake(node.clear) as sock:
+            assert exchange(sock, Login("other/localhost").ticket.replace(b"other", b"kafka")) is None
+        node.says("the key that fits belongs to another principal")
+
+
+def test_a_command_does_not_wait_for_a_kdc_that_hangs(realm):
+    with single(realm) as cluster:
+        port = cluster.start()[1].clear
+        with realm.hanging():
+            assert "the KDC is unavailable: it has issued no Kerberos ticket within" in topics(port, realm.client(), code=3)
+
+
+def test_the_service_is_in_the_realm_of_its_host(realm, monkeypatch):
+    with single(realm) as cluster:
+        port, config = cluster.start()[1].clear, realm.folder / "client.conf"
+        monkeypatch.setenv("KRB5_CONFIG", str(config))
+        config.write_text(realm.config.read_text().replace(f"default_realm = {REALM}", ""))
+        topics(port, realm.client())
+        config.write_text(f"{realm.config.read_text()}[domain_realm]\nlocalhost = OTHER.TEST\n")
+        assert "OTHER.TEST" in topics(port, realm.client(), code=4)
+
+
+def test_nodes_replace_their_tickets_when_the_key_is_replaced(realm):
+    """The tickets are valid for hours, and the keytab loses their key."""
+    with three(realm, {"connections.max.reauth.ms": 1500}) as cluster:
+        cluster.start().create("t", 3)
+        before = realm.issued("AS_REQ", "kafka/localhost")
+        realm.rotate("kafka/localhost")
+        realm.kadmin("ktremove", "-k", realm.keytab("kafka"), "kafka/localhost", "old")
+        wait_for(lambda: realm.issued("AS_REQ", "kafka/localhost") >= before + 3)
+        with Load(cluster, "t") as load:
+            load.goes_on()
+        cluster.await_isr("t", 3)
+
+
 def test_a_key_rotation_needs_no_restart(realm):
     realm.kinit("alice")
     with single(realm) as cluster:
@@ -249,7 +329,7 @@ def test_the_charts_listener_accepts_every_name_in_its_keytab(realm):
     assert {"name": "KRB5_CONFIG", "value": f"{mount}/krb5.conf"} in container["env"]
 
     lines = charts.settings(resources).replace(f"{mount}/keytab", str(realm.keytab("kafka"))).splitlines()
-    settings = dict(it.replace(".client.", ".tls.").split("=", 1) for it in lines if it.startswith("listener.name.client."))
+    settings = dict(it.replace(".client.", ".tls.").split("=", 1) for it in lines if it.startswith("listener.name.client.") and ".sasl." in it)
     settings |= {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CLEAR:SASL_PLAINTEXT,TLS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT"}
     realm.add("kafka/bootstrap"), realm.add("other/localhost"), realm.kinit("alice")
     with single(realm, settings) as cluster:
@@ -257,6 +337,10 @@ def test_the_charts_listener_accepts_every_name_in_its_keytab(realm):
         for service, is_accepted in [("kafka/localhost", True), ("kafka/bootstrap", True), ("other/localhost", False)]:
             with handshake(port) as sock:
                 assert isinstance(exchange(sock, Login(service).ticket), bytes) == is_accepted
+        topics(port, realm.client())
+        for name in ("admin", "admin/host", "ringlog-node"):
+            realm.add(name)
+            assert "invalid credentials" in topics(port, realm.client(name), code=4)
 
 
 def test_a_thousand_logins_at_once_do_not_stop_a_producer(realm):
@@ -279,7 +363,7 @@ def test_a_thousand_logins_at_once_do_not_stop_a_producer(realm):
             names = [it.read_text() for it in pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/comm")]
             print("growth:", usage(node, "VmRSS") - before_kib, "KiB, and", len(names) - threads, "threads")
             assert usage(node, "VmRSS") - before_kib < 64 << 10
-            assert 5 <= sum(name.startswith("kerberos") for name in names) <= 7
+            assert 9 <= sum(name.startswith("kerberos") for name in names) <= 11
 
 
 @pytest.mark.parametrize("links", ["tcp", "tls", "quic"])
@@ -343,7 +427,7 @@ def test_a_cluster_keeps_producing_while_the_kdc_hangs(realm):
                     walker.goes_on()
                     return newcomer.process.poll() is not None and all("cannot renew the Kerberos ticket" in it.said() for it in cluster.nodes)
                 wait_for(has_given_up, seconds=180)
-                assert newcomer.wait() == 4 and "Cannot contact any KDC" in "".join(newcomer.errors)
+                assert newcomer.wait() == 3 and "the KDC is unavailable" in "".join(newcomer.errors)
             assert {len(it.isrs) for it in cluster.partitions("plain")} == {3}
             assert all(usage(node, "VmRSS") - kib < 64 << 10 for node, kib in zip(cluster.nodes, before, strict=True))
 

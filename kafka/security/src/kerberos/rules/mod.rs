@@ -78,24 +78,28 @@ impl Custom {
         let (count, format) = head.split_once(':').ok_or(SYNTAX)?;
         let count = count.parse::<i32>().ok().filter(|_| count.bytes().all(|it| it.is_ascii_digit())).ok_or(SYNTAX)?;
         let components = count.unsigned_abs() as usize;
-        let mut rule = Custom { components, format: format.to_owned(), filter: None, substitution: None, case: None };
 
+        let (mut filter, mut substitution) = (None, None);
         if let Some((pattern, after)) = rest.strip_prefix('(').and_then(|it| it.split_once(')')) {
-            (rule.filter, rest) = (Some(java_regex::compile_whole(pattern)?), after);
+            (filter, rest) = (Some(pattern), after);
         }
         if let Some((pattern, after)) = rest.strip_prefix("s/").and_then(|it| it.split_once('/'))
             && let Some((replacement, after)) = after.split_once('/')
         {
             let (count, after) = after.strip_prefix('g').map_or((1, after), |after| (usize::MAX, after));
-            (rule.substitution, rest) = (Some((java_regex::compile(pattern)?, replacement.to_owned(), count)), after);
+            (substitution, rest) = (Some((pattern, replacement.to_owned(), count)), after);
         }
-        match rest.strip_prefix('/').unwrap_or(rest) {
-            "" => {}
-            "L" => rule.case = Some(str::to_lowercase),
-            "U" => rule.case = Some(str::to_uppercase),
+        let case: Option<fn(&str) -> String> = match rest.strip_prefix('/').unwrap_or(rest) {
+            "" => None,
+            "L" => Some(str::to_lowercase),
+            "U" => Some(str::to_uppercase),
             _ => return Err(SYNTAX.to_owned()),
-        }
-        Ok(rule)
+        };
+
+        // The patterns are compiled last, because a syntax error cuts them at the wrong place.
+        let filter = filter.map(java_regex::compile_whole).transpose()?;
+        let substitution = substitution.map(|(from, to, count)| java_regex::compile(from).map(|it| (it, to, count)));
+        Ok(Custom { components, format: format.to_owned(), filter, substitution: substitution.transpose()?, case })
     }
 
     /// `parts` are the realm and the components. Returns `None` if the rule does not apply.

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 const CASES: usize = 10_000;
+/// Compiling a list of rules takes most of the time, so each is tried with several principals.
+const CASES_PER_LIST: usize = 4;
 
 const NAMES: &[&str] =
     &["alice", "Alice", "kafka", "app-7", "a.b", "svc_01", "jörg", "ÅSA", "x٣", "HOST$", "aa", "a b", "İß", ""];
@@ -54,6 +56,8 @@ const ASSERTIONS: &[&str] = &["(?=a)", "(?!k).", "(?<=a).", r"(.)\1", "(?i)ALICE
 const REPLACEMENTS: &[&str] =
     &["", "", "", "x", "_", "User", "$0", "$1", "$1", "<$1$2>", "$10", "$01", "${n}", r"\$1", "@", "$", "$x", "\\"];
 const ENDINGS: &[&str] = &["", "", "", "", "", "/", "L", "/L", "U", "/U"];
+/// Real lists end with rules that take the remaining principals.
+const FALLBACKS: &[&str] = &["", "DEFAULT", "DEFAULT", "RULE:[1:$1],RULE:[2:$1]"];
 const BROKEN: &[&str] = &[
     "default",
     "DEFAULT/L",
@@ -126,6 +130,7 @@ impl Generator {
 }
 
 #[test]
+#[ignore = "full tier: needs Kafka's jars"]
 fn principals_map_as_in_kafka() {
     let cache = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.cache");
     let jars = std::env::var_os("RINGLOG_CACHE").map_or(cache, PathBuf::from).join("kafka-4.4/libs");
@@ -135,28 +140,32 @@ fn principals_map_as_in_kafka() {
         return skips::skip("needs the jars of Kafka 4.4 (cargo xtask install)");
     }
 
-    let mut generator = Generator(89);
-    let cases = Vec::from_iter((0..CASES).map(|_| {
-        let rules = Vec::from_iter((0..=generator.below(4)).map(|_| generator.rule()));
-        format!("{}\t{}", generator.principal(), rules.join("\t"))
-    }));
+    let (mut generator, mut cases, mut ours) = (Generator(89), Vec::new(), Vec::new());
+    for _ in 0..CASES / CASES_PER_LIST {
+        let mut list = Vec::from_iter((0..=generator.below(3)).map(|_| generator.rule()));
+        list.extend(generator.pick(FALLBACKS).split_terminator(',').map(str::to_owned));
+        let rules = Rules::parse(&Vec::from_iter(list.iter().map(String::as_str)));
+        for principal in (0..CASES_PER_LIST).map(|_| generator.principal()) {
+            cases.push(format!("{principal}\t{}", list.join("\t")));
+            ours.push(match rules.as_ref().map(|it| it.apply(&principal, "HOME")) {
+                Ok(Ok(user)) => format!("={user}"),
+                Ok(Err(_)) => "refused".to_owned(),
+                Err(_) => "invalid".to_owned(),
+            });
+        }
+    }
     let verdicts = kafka(&jars, &cases);
     assert_eq!(verdicts.len(), CASES);
 
-    let differing = cases.iter().zip(&verdicts).filter(|(case, verdict)| ours(case) != **verdict);
-    let differences = Vec::from_iter(differing.map(|(case, it)| format!("{case}: Kafka {it}, we {}", ours(case))));
+    let differing = (0..CASES).filter(|at| ours[*at] != verdicts[*at]);
+    let differences =
+        Vec::from_iter(differing.map(|at| format!("{}: Kafka {}, we {}", cases[at], verdicts[at], ours[at])));
     assert!(differences.is_empty(), "{} differences:\n{}", differences.len(), differences.join("\n"));
 
     // A broken generator would make both refuse everything.
     for (start, count_min) in [("=", CASES / 3), ("refused", CASES / 10), ("invalid", CASES / 50)] {
         assert!(verdicts.iter().filter(|it| it.starts_with(start)).count() >= count_min, "too few are {start}");
     }
-}
-
-fn ours(case: &str) -> String {
-    let fields = Vec::from_iter(case.split('\t'));
-    let Ok(rules) = Rules::parse(&fields[1..]) else { return "invalid".to_owned() };
-    rules.apply(fields[0], "HOME").map_or_else(|_| "refused".to_owned(), |user| format!("={user}"))
 }
 
 fn kafka(jars: &Path, cases: &[String]) -> Vec<String> {

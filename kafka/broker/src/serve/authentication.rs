@@ -22,6 +22,7 @@ use crate::{Broker, Chunk, Client, ConnId, Origin, Storage};
 use protocol::messages::SaslAuthenticateResponse;
 use protocol::messages::api_versions_v5::{ApiVersionsRequest, ApiVersionsResponse};
 use protocol::{ApiKey, EncodeError, ErrorCode, Writer};
+use security::acl::Groups;
 use security::listener::Certificates;
 use security::printable;
 use security::sasl::Mechanism;
@@ -119,7 +120,8 @@ impl Connections {
             now: cx.now,
         };
         let step = exchange.step(offer, message, cx.now.wall_ms, &mut users);
-        self.apply_step(cx, conn, step, is_raw)
+        let groups = if matches!(step, Step::Proven(..)) { offer.groups_of_proven(message) } else { Groups::default() };
+        self.apply_step_with_groups(cx, conn, step, groups, is_raw)
     }
 
     /// Applies a mechanism's verdict to the connection. Returns as [`Connections::authenticate`] does.
@@ -128,6 +130,18 @@ impl Connections {
         cx: &mut Context<'_, impl Chunk>,
         conn: ConnId,
         step: Step,
+        is_raw: bool,
+    ) -> Option<(SaslAuthenticateResponse<'static>, Option<Failure>)> {
+        self.apply_step_with_groups(cx, conn, step, Groups::default(), is_raw)
+    }
+
+    /// Like [`Connections::apply_step`]. A user whom `step` proves is a member of `groups`.
+    fn apply_step_with_groups(
+        &mut self,
+        cx: &mut Context<'_, impl Chunk>,
+        conn: ConnId,
+        step: Step,
+        groups: Groups,
         is_raw: bool,
     ) -> Option<(SaslAuthenticateResponse<'static>, Option<Failure>)> {
         let Conn { auth: Some(auth), client, .. } = self.by_id.get_mut(&conn)? else { return None };
@@ -177,7 +191,6 @@ impl Connections {
                     (Some(told.unwrap_or_else(general).into()), Some(format!("{mechanism}: {why}")));
             }
             Step::Proven(last_message, Proven { name, expires_ms, by_token }) => {
-                let groups = offer.groups_of_proven(message);
                 // A lifetime of 0 would mean that the session never expires.
                 let remaining_ms = expires_ms.map(|ms| ms.saturating_sub(cx.now.wall_ms).max(1).unsigned_abs());
                 let lifetime_ms = remaining_ms.into_iter().chain(reauth_ms).min();
@@ -186,7 +199,12 @@ impl Connections {
                 (response.auth_bytes, response.session_lifetime_ms) =
                     (last_message.into(), lifetime_ms.map_or(0, u64::cast_signed));
                 cx.counters.logins += 1;
-                tracing::debug!(peer = %client.peer, "User:{} authenticated", printable(&name));
+                tracing::debug!(
+                    peer = %client.peer,
+                    groups = ?Vec::from_iter(groups.names()),
+                    "User:{} authenticated",
+                    printable(&name)
+                );
                 client.identity = Some(Arc::new(Principal { name: format!("User:{name}"), by_token, groups }));
                 if let Some(ms) = auth.deadline_ms.take() {
                     self.timers.remove(&(ms, conn));

@@ -35,7 +35,7 @@ impl Listeners {
             && config.security.certified.iter().any(|it| it.name == port_name && it.certificates != Certificates::None);
 
         // A listener that needs both a certificate and SASL accepts neither alone.
-        let (mut mutual, mut validators) = (Vec::new(), Vec::new());
+        let (mut mutual, mut validators) = (Vec::new(), Vec::<Arc<Validator>>::new());
         for (name, listener) in
             config.listeners.iter().filter_map(|it| config.security.listeners.get_key_value(&it.name))
         {
@@ -50,8 +50,11 @@ impl Listeners {
                 }
             }
         }
-        // The first listener that accepts a token decides. One that ignores groups must not hide their DENY ACLs.
-        validators.sort_by_key(|validator| !validator.reads_groups());
+        // A listener that ignores groups would accept a token that the others refuse for its groups, and hide their
+        // DENY ACLs.
+        if validators.iter().any(|validator| validator.reads_groups()) {
+            validators.retain(|validator| validator.reads_groups());
+        }
         (!mutual.is_empty() || !validators.is_empty()).then_some(Listeners { renewal, mutual, validators })
     }
 }

@@ -149,7 +149,8 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
     stack.callback(provider.server_close)
     stack.callback(provider.shutdown)
     stack.enter_context(node.started({
-        **AUTHORIZER, "super.users": "Group:root", "listeners": f"SASL_SSL://{node.address}", LISTENER: url,
+        **AUTHORIZER, "super.users": "Group:root", LISTENER: url,
+        "listeners": f"SASL_SSL://{node.address},SASL_PLAINTEXT://127.0.0.1:{servers.free_port()}",
         "ssl.keystore.location": issue(tmp_path, "node", "/CN=node"), "admin.listener": "https://127.0.0.1:0",
         "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": provider.url,
         "sasl.oauthbearer.expected.audience": "kafka", "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.groups.claim.name": "groups"}))
@@ -176,5 +177,7 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
         assert registry(groups).get("/subjects") == ["orders-value"] * is_allowed
         assert ("orders-value" in json.dumps(browser(groups).call("subjects"))) == is_allowed
 
+    # The second listener ignores groups, and would accept these tokens.
+    node.says("DENY ACLs do not apply on SASL_PLAINTEXT")
     assert registry([7]).call("GET", "/subjects")[0] == 401
     assert Browser(node).log_in(token=provider.token(groups=[7])) == 403

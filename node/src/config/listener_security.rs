@@ -10,6 +10,7 @@ use security::client::Protection;
 use security::listener::Certificates;
 use security::sasl::Mechanism;
 use security::sasl::client::Credentials;
+use security::sasl::server::Check;
 use security::tls::config::{Acceptor, Connector};
 use security::tls::{Stores, TlsError};
 use security::{Keys, ListenerSecurity, SettingError};
@@ -250,6 +251,16 @@ fn warn_about_authorizer_settings(
     if authorizer.super_users.contains(ANONYMOUS) && !open.is_empty() {
         warn(SUPER_USERS, format!("any client of {open} is {ANONYMOUS} and has full access, regardless of ACLs"));
     }
+    let bearer_listeners = |reads_groups: bool| {
+        let is_such = |check: &Check| matches!(check, Check::Bearer(it) if it.reads_groups() == reads_groups);
+        let such = security.listeners.iter().filter(|(_, it)| it.offers.iter().any(|offer| is_such(&offer.check)));
+        such.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
+    };
+    let without_groups = bearer_listeners(false);
+    if !without_groups.is_empty() && !bearer_listeners(true).is_empty() {
+        warn(AUTHORIZER, format!("a group's DENY ACLs do not apply on {without_groups} without {GROUPS_CLAIM}"));
+    }
+
     // A controller gets the groups with each forwarded request.
     let sees_groups = raw.settings.keys().any(|key| key.ends_with(GROUPS_CLAIM) && raw.is_set(key))
         || raw.value("process.roles").is_some_and(|roles| !roles.contains("broker"));

@@ -41,7 +41,7 @@ class Company:
             "listeners": f"PLAINTEXT://{self.broker.address},OAUTH://{self.oauth}", "inter.broker.listener.name": "PLAINTEXT",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OAUTH:SASL_PLAINTEXT",
             "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": self.provider.url,
-            "sasl.oauthbearer.expected.audience": "kafka", "sasl.oauthbearer.groups.claim.name": "realm_access.roles"})
+            "sasl.oauthbearer.expected.audience": "kafka", "sasl.oauthbearer.groups.claim.name": "$.realm_access.roles"})
         cluster.start()
         self.acl("allow", "Group:ops", "all", "--topic", "ops-", "--prefixed")
 
@@ -181,3 +181,4 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
     node.says("DENY ACLs do not apply on SASL_PLAINTEXT")
     assert registry([7]).call("GET", "/subjects")[0] == 401
     assert Browser(node).log_in(token=provider.token(groups=[7])) == 403
+    assert Api(url, authorization=f"Bearer {provider.token()}").call("GET", "/subjects")[0] == 401

@@ -8,7 +8,7 @@
 //!
 //! A token with a duplicate header or claim name is rejected.
 
-use super::groups_claim;
+use super::groups_claim::GroupsClaim;
 use crate::acl::Groups;
 use crate::http::{Endpoint, TlsConnector};
 use crate::settings::{Keys, SettingError};
@@ -68,7 +68,7 @@ pub struct Validator {
     skew_ms: i64,
     subject_claim: String,
     /// The claim that names the user's groups. Without it, no user has any.
-    groups_claim: Option<String>,
+    groups_claim: Option<GroupsClaim>,
 }
 
 /// What is known about a key that is not among the fetched ones.
@@ -136,7 +136,7 @@ impl Validator {
             issuer: keys.get(ISSUER).map(str::to_owned),
             skew_ms: i64::from(keys.number("sasl.oauthbearer.clock.skew.seconds", 30_i32)?) * 1_000,
             subject_claim: keys.get("sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
-            groups_claim: keys.get(groups_claim::KEY).map(str::to_owned),
+            groups_claim: GroupsClaim::configured(keys)?,
         })
     }
 
@@ -250,8 +250,8 @@ impl Validator {
     }
 
     fn groups_in(&self, claims: &Value) -> Result<Groups, Invalid> {
-        let Some(name) = &self.groups_claim else { return Ok(Groups::default()) };
-        groups_claim::read(claims, name).map_err(Invalid::Token)
+        let Some(claim) = &self.groups_claim else { return Ok(Groups::default()) };
+        claim.groups_in(claims).map_err(Invalid::Token)
     }
 
     /// Requests an early fetch for the key that a token's header names.
@@ -509,7 +509,8 @@ mod tests {
 
     #[test]
     fn groups_are_read_only_if_their_claim_is_configured() {
-        let groups = |claim, claims| validated_with(&[(groups_claim::KEY, claim)], HEADER, claims).map(|it| it.1);
+        let groups =
+            |claim, claims| validated_with(&[(crate::sasl::groups_claim::KEY, claim)], HEADER, claims).map(|it| it.1);
         assert_eq!(groups("groups", r#""groups":["ops"]"#), Groups::new(["ops"]));
         assert_eq!(groups("groups", r#""groups":[7]"#), None);
         for claims in [r#""groups":["ops"]"#, r#""groups":[7]"#] {

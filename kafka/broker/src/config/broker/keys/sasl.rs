@@ -121,6 +121,8 @@ pub(super) const KEYS: &[BrokerKey] = &[
         .unused(SCOPES, "The claim that holds the scope of an OAuth token."),
     string("sasl.oauthbearer.groups.claim.name", None, Any, Fixed)
         .used("Ringlog only: the claim that lists a user's groups; enables ACLs for Group:NAME."),
+    boolean("sasl.oauthbearer.groups.claim.required", Some("true"), Any, Fixed)
+        .used("Ringlog only: refuse a token without the groups claim."),
     string("sasl.oauthbearer.sub.claim.name", Some("sub"), Any, Fixed)
         .used("The claim that holds the subject of an OAuth token."),
     string("sasl.oauthbearer.token.endpoint.url", None, Any, Fixed).used("URL of the OAuth token endpoint."),

@@ -89,6 +89,8 @@ pub struct Authorizer {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acls {
     by_id: BTreeMap<Uuid, Arc<Acl>>,
+    /// The DENY ACLs for groups, by id.
+    group_denials: BTreeMap<Uuid, Arc<Acl>>,
     /// By the number of the resource type.
     by_resource: [Names; Resource::ALL.len()],
 }
@@ -194,8 +196,7 @@ impl Acls {
 
     /// The DENY ACLs that apply to the members of `groups`.
     pub fn denials_of<'a>(&'a self, groups: &'a Groups) -> impl Iterator<Item = &'a Acl> {
-        let all = self.iter().map(|(_, acl)| acl).take_while(|_| !groups.is_empty());
-        all.filter(|acl| acl.permission == Permission::Deny && groups.matches(&acl.principal))
+        self.group_denials.values().map(|acl| &**acl).filter(|acl| groups.matches(&acl.principal))
     }
 
     /// Adds an ACL, replacing any with the same id.
@@ -204,12 +205,16 @@ impl Acls {
         let acl = Arc::new(acl);
         let names = self.by_resource[acl.resource as usize].of(&acl);
         names.entry(acl.name.clone()).or_default().entry(acl.principal.clone()).or_default().push(Arc::clone(&acl));
+        if acl.permission == Permission::Deny && acl.principal.starts_with(GROUP_PREFIX) {
+            self.group_denials.insert(id, Arc::clone(&acl));
+        }
         self.by_id.insert(id, acl);
     }
 
     /// Removes the ACL with this id, if any.
     pub fn remove(&mut self, id: Uuid) {
         let Some(acl) = self.by_id.remove(&id) else { return };
+        self.group_denials.remove(&id);
         let of_type = &mut self.by_resource[acl.resource as usize];
         let names = of_type.of(&acl);
         let principals = names.entry(acl.name.clone()).or_default();
@@ -368,6 +373,17 @@ mod tests {
             (&[(Allow, "User:a"), (Deny, "Group:*")], &["x"], false),
         ] {
             assert_eq!(may_read("User:admin", rules, groups), [expected; 2], "{rules:?} for {groups:?}");
+        }
+    }
+
+    #[test]
+    fn a_groups_denial_is_listed_until_it_is_replaced() {
+        let (mut acls, groups) = (Acls::default(), Groups::new(["x"]).unwrap());
+        for (permission, principal, count) in
+            [(Permission::Deny, "Group:x", 1), (Permission::Allow, "Group:x", 0), (Permission::Deny, "Group:y", 0)]
+        {
+            acls.insert(Uuid([1; 16]), rule(permission, Pattern::Literal, "t", principal));
+            assert_eq!(acls.denials_of(&groups).count(), count);
         }
     }
 

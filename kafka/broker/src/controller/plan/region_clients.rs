@@ -17,7 +17,7 @@ use protocol::ErrorCode;
 use protocol::btree::CollectBTree;
 use protocol::messages::{RemoveAccessControlEntryRecord, RemoveUserScramCredentialRecord};
 use protocol::metadata_record::MetadataRecord;
-use security::acl::{Operation, Permission, Resource};
+use security::acl::{GROUP_PREFIX, Operation, Permission, Resource};
 use security::printable;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -184,11 +184,13 @@ fn configured_kinds(image: &MetadataImage) -> impl Iterator<Item = &str> {
     image.settings().statics.get(REPLICATE).into_iter().flat_map(|list| words_of(list))
 }
 
-/// Whether an ACL grants CLUSTER_ACTION to a named principal, which marks that as a node or a link.
+/// Whether an ACL grants CLUSTER_ACTION to a named principal, which marks that as a node or a link. ALL does not mark
+/// a group: its members are usually administrators, whose DENY ACLs and revocations must follow.
 fn is_for_nodes(principal: &str, resource: Resource, operation: Operation, permission: Permission) -> bool {
     (resource, permission) == (Resource::Cluster, Permission::Allow)
-        && matches!(operation, Operation::ClusterAction | Operation::All)
-        && principal != "User:*"
+        && (operation == Operation::ClusterAction
+            || (operation == Operation::All && !principal.starts_with(GROUP_PREFIX)))
+        && !matches!(principal, "User:*" | "Group:*")
 }
 
 /// The records that turn `here` into `there`. They may take several batches, so ACLs that take access away come first.
@@ -213,4 +215,25 @@ fn changes(here: &Clients, there: &Clients) -> Vec<Record> {
         records.extend((old != new).then(|| quota_record(entity, key, new)));
     }
     records
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_cluster_action_itself_marks_a_named_group_as_nodes() {
+        for (principal, operation, expected) in [
+            ("User:node", Operation::All, true),
+            ("Group:nodes", Operation::ClusterAction, true),
+            ("Group:ops", Operation::All, false),
+            ("Group:*", Operation::ClusterAction, false),
+        ] {
+            assert_eq!(
+                is_for_nodes(principal, Resource::Cluster, operation, Permission::Allow),
+                expected,
+                "{principal}"
+            );
+        }
+    }
 }

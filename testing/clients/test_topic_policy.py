@@ -64,7 +64,7 @@ def test_an_admin_client_learns_the_violated_rule(cluster, validate_only):
 
 def test_auto_creation_fails_and_logs_the_rule(cluster):
     admin = AdminClient({**cluster.client, "bootstrap.servers": cluster[2].address, "allow.auto.create.topics": True})
-    assert admin.list_topics("app.auto", 60).topics["app.auto"].error.code() == KafkaError.POLICY_VIOLATION
+    assert admin.list_topics("app.auto", 60).topics["app.auto"].error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART
     assert any("app.auto cannot be auto-created: Violation of topic.policy.min.replication.factor" in node.said() for node in cluster.nodes)
 
 

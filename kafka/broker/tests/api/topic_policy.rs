@@ -58,12 +58,9 @@ fn validate_only_reports_the_violated_rule() {
 fn auto_creation_obeys_a_policy_from_the_file() {
     let mut world = World::with(2, 1, settings_with(&[NAMES])).started();
     let conn = world.connect(1);
-    for (name, expected) in [("other", ErrorCode::PolicyViolation), ("app-1", ErrorCode::None)] {
+    for (name, expected) in [("other", ErrorCode::UnknownTopicOrPartition), ("app-1", ErrorCode::None)] {
         assert_eq!(code(world.call(conn, 12, &requests::metadata(name)).topics[0].error_code), expected);
     }
-
-    let request = MetadataRequest { allow_auto_topic_creation: false, ..requests::metadata("other") };
-    assert_eq!(code(world.call(conn, 12, &request).topics[0].error_code), ErrorCode::UnknownTopicOrPartition);
 }
 
 #[test]

@@ -10,8 +10,7 @@
 //! cluster's authorized operations), 1102 (top-level error code from version 13 on).
 //!
 //! Deviations: while a topic is being created, Kafka returns LEADER_NOT_AVAILABLE or UNKNOWN_TOPIC_OR_PARTITION; here
-//! the response waits until the topic is writable. If the topic policy forbids it, the error is POLICY_VIOLATION.
-//! The controller id is the active controller's, if that is a broker
+//! the response waits until the topic is writable. The controller id is the active controller's, if that is a broker
 //! too. With `core.endpoints` each core is a broker, and is listed as the leader and replica of its partitions
 //! ([`cores`](crate::cores)).
 
@@ -29,7 +28,6 @@ use protocol::messages::metadata::{
 };
 use protocol::{ErrorCode, Str, Uuid};
 use security::acl::{Operation, Resource};
-use std::collections::HashSet;
 use std::net::SocketAddr;
 
 /// First version that takes topic ids.
@@ -51,7 +49,7 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     let body = request.body(MetadataRequest::decode)?;
     let missing = topics_to_create(&broker.image, broker.access(request).unaudited(), &body);
     if missing.is_empty() {
-        return respond(broker, request, &HashSet::new());
+        return respond(broker, request);
     }
 
     if !broker.pass_to_controller_shard(request) {
@@ -60,20 +58,11 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
     Ok(())
 }
 
-/// Responds from the current metadata image. The topic policy has prevented the creation of the `forbidden` topics.
-pub(crate) fn respond<S: Storage>(
-    broker: &mut Broker<S>,
-    request: &Request<S::Chunk>,
-    forbidden: &HashSet<String>,
-) -> Result<(), Disconnect> {
+/// Responds from the current metadata image.
+pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(MetadataRequest::decode)?;
     let image = broker.image.clone();
-    let mut response = response(&image, broker.access(request), &body, request.header.version, request.client.local);
-    for topic in response.topics.iter_mut().filter(|it| it.error_code == ErrorCode::UnknownTopicOrPartition.code()) {
-        if topic.name.as_deref().is_some_and(|name| forbidden.contains(name)) {
-            topic.error_code = ErrorCode::PolicyViolation.code();
-        }
-    }
+    let response = response(&image, broker.access(request), &body, request.header.version, request.client.local);
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
 }

@@ -4,13 +4,12 @@
 use super::context;
 use crate::api::{self, Api, k03_metadata, k25_add_offsets_to_txn};
 use crate::cluster::forward::{ADD_USERS, ForwardedFor, refused_topics};
-use crate::controller::plan::{Rejection, violated_rule};
+use crate::controller::plan::Rejection;
 use crate::io::{ReplyPart, Timer};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Storage};
 use protocol::messages::alter_user_scram_credentials::AlterUserScramCredentialsResponse;
 use protocol::{ApiKey, Reader};
-use std::collections::HashSet;
 
 impl<S: Storage> Broker<S> {
     /// Forwards a client's request. The controller's response goes back to the client unchanged.
@@ -76,15 +75,13 @@ impl<S: Storage> Broker<S> {
                 return self.end_streams_topics(group.into(), response);
             }
             (ForwardedFor::Topics(waiting), response) => {
-                let mut forbidden = HashSet::new();
                 for (topic, rejection) in refused_topics(&response.unwrap_or_default()) {
                     self.controller_host.log_auto_create_failure(&self.image, &topic, &rejection);
-                    forbidden.extend(violated_rule(&rejection).map(|_| topic));
                 }
                 let Some(request) = waiting else { return };
                 match request.header.key {
                     ApiKey::AddOffsetsToTxn => (k25_add_offsets_to_txn::add(self, &request), request),
-                    _ => (k03_metadata::respond(self, &request, &forbidden), request),
+                    _ => (k03_metadata::respond(self, &request), request),
                 }
             }
         };

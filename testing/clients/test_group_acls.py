@@ -120,6 +120,11 @@ def test_a_controller_that_ignores_groups_cannot_bypass_a_deny(stack, tmp_path, 
     assert company.create(["ops"], "ops-a").code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
     error = company.create(["interns"], "own-b")
     assert error.code() == KafkaError.CLUSTER_AUTHORIZATION_FAILED and "does not support ACLs for groups" in error.str()
+
+    company.acl("deny", "Group:temps", "delete", "--topic", "*")
+    admin = AdminClient({**company.client(["temps"]), "allow.auto.create.topics": True})
+    assert admin.list_topics("own-b", 60).topics["own-b"].error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART
+    company.broker.says("does not support ACLs for groups")
     assert b"own-b" not in ours("topics", "list", "-b", company.broker.address).out
 
 

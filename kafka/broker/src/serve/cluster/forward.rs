@@ -9,7 +9,7 @@ use crate::io::{ReplyPart, Timer};
 use crate::request::{Disconnect, Request};
 use crate::{Broker, Storage};
 use protocol::messages::alter_user_scram_credentials::AlterUserScramCredentialsResponse;
-use protocol::{ApiKey, Reader};
+use protocol::{ApiKey, ErrorCode, Reader};
 
 impl<S: Storage> Broker<S> {
     /// Forwards a client's request. The controller's response goes back to the client unchanged.
@@ -75,6 +75,11 @@ impl<S: Storage> Broker<S> {
                 return self.end_streams_topics(group.into(), response);
             }
             (ForwardedFor::Topics(waiting), response) => {
+                if let Err(rejection) = &response
+                    && rejection.code == ErrorCode::ClusterAuthorizationFailed
+                {
+                    self.controller_host.log_auto_create_failure(&self.image, "of a request", rejection);
+                }
                 for (topic, rejection) in refused_topics(&response.unwrap_or_default()) {
                     self.controller_host.log_auto_create_failure(&self.image, &topic, &rejection);
                 }

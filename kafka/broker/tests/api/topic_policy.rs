@@ -78,5 +78,7 @@ fn a_restored_topic_is_exempt_only_for_a_user_who_may_change_the_policy() {
 
     let denial = create_acl(Permission::Deny, "User:*", Operation::AlterConfigs, Resource::Cluster, CLUSTER);
     assert_eq!(world.call(conn, 3, &denial).results[0].error_code, 0);
-    assert_eq!(create(&mut world, conn, "second", &restored), ErrorCode::PolicyViolation);
+    let result = world.call(conn, 7, &requests::create_topic("second", 1, 1, &restored)).topics.remove(0);
+    assert_eq!(code(result.error_code), ErrorCode::PolicyViolation);
+    assert!(result.error_message.as_deref().is_some_and(|it| it.contains("ALTER_CONFIGS on the cluster")));
 }

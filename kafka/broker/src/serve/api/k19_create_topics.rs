@@ -14,7 +14,7 @@ use super::controller_request::{Change, Planning, invalid, unique_topics};
 use super::mutation_quota::MutationQuota;
 use crate::access::Access;
 use crate::config::Values;
-use crate::controller::plan::{Layout, NewTopic, Policy, Rejection};
+use crate::controller::plan::{Layout, NewTopic, Policy, Rejection, violated_rule};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
 use crate::store::Chunk;
@@ -41,7 +41,10 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
             .and_then(|()| access.topic_name(&topic.name).map_err(|code| Rejection::new(code, "Authorization failed.")))
             .and_then(|()| mutations.check())
             .and_then(|()| new_topic(topic))
-            .and_then(|new| plan.create_topic_under(policy_for(&new, *access), &new, controller.random()));
+            .and_then(|new| {
+                let created = plan.create_topic_under(policy_for(&new, *access), &new, controller.random());
+                created.map_err(|rejection| with_restore_hint(&new, rejection))
+            });
         planned.iter().for_each(|created| mutations.count(created.partitions.len()));
         topics.push(match planned {
             Ok(created) if !access.unaudited().may(Operation::DescribeConfigs, Resource::Topic, &created.name) => {
@@ -62,12 +65,22 @@ pub(crate) fn change<C: Chunk>(planning: &mut Planning<'_>, request: &Request<C>
     Ok(Change { plan: (!body.validate_only).then_some(plan), response, timeout_ms: Some(body.timeout_ms) })
 }
 
-/// `ringlog restore --topic` creates a mirror whose source is `CLUSTER/TOPIC/backup…`. Any client can claim that, so the
-/// policy is waived only for one that may also change it.
-fn policy_for(new: &NewTopic, access: Access<'_>) -> Policy {
+/// `ringlog restore --topic` creates a mirror whose source is `CLUSTER/TOPIC/backup…`.
+fn is_restore(new: &NewTopic) -> bool {
     let source = new.configs.get("mirror.source").and_then(|source| source.split('/').nth(2));
-    let is_restore = source.is_some_and(|it| it.starts_with("backup"));
-    if is_restore && access.may_on_cluster(Operation::AlterConfigs) { Policy::Waived } else { Policy::Enforced }
+    source.is_some_and(|it| it.starts_with("backup"))
+}
+
+/// Any client can claim to restore a topic, so the policy is waived only for one that may also change it.
+fn policy_for(new: &NewTopic, access: Access<'_>) -> Policy {
+    if is_restore(new) && access.may_on_cluster(Operation::AlterConfigs) { Policy::Waived } else { Policy::Enforced }
+}
+
+fn with_restore_hint(new: &NewTopic, mut rejection: Rejection) -> Rejection {
+    if is_restore(new) && violated_rule(&rejection).is_some() {
+        rejection.message.push_str(" A restore is exempt for a user with ALTER_CONFIGS on the cluster.");
+    }
+    rejection
 }
 
 fn new_topic(requested: &CreatableTopic<'_>) -> Result<NewTopic, Rejection> {

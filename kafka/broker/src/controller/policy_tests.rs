@@ -3,12 +3,15 @@
 
 use super::plan::{ConfigChange, ConfigResource, Layout, NewTopic, Plan, Rejection, violated_rule};
 use super::random::Random;
+use crate::BrokerSettings;
 use crate::config::alter::{Operation, Step};
 use crate::config::resource::ResourceType;
 use crate::config::topic_policy::{CONFIGS, MAX_PARTITIONS, MIN_FACTOR, MIN_ISR, NAME_PATTERN};
-use crate::metadata::{INTERNAL_TOPICS, record, region};
-use crate::testing::{cluster_image, values};
+use crate::metadata::{INTERNAL_TOPICS, MetadataImage, record, region};
+use crate::settings::ClusterSettings;
+use crate::testing::{cluster_image, settings_with, values};
 use protocol::messages::RegisterBrokerRecord;
+use std::sync::Arc;
 
 /// The key of the violated rule, if any. Any other rejection fails the test.
 fn verdict<T>(result: Result<T, Rejection>) -> Option<&'static str> {
@@ -151,4 +154,22 @@ fn a_bad_rule_cannot_be_set_and_an_inherited_one_allows_nothing() {
     );
     assert!(plan.alter_configs(&ConfigResource::Broker(1), &step(Operation::Set, MAX_PARTITIONS, "5")).is_err());
     assert_eq!(create(&mut plan, "t", counted(9, 1), &[]), None);
+}
+
+#[test]
+fn a_dedicated_controller_does_not_guess_the_brokers_defaults() {
+    let mut dedicated = ClusterSettings::new(&values(&[]));
+    dedicated.is_broker = false;
+    let settings = BrokerSettings { cluster: Some(dedicated), ..settings_with(&[]) };
+    let mut plan = Plan::new(MetadataImage::new(Arc::new(settings)));
+    plan.push(RegisterBrokerRecord { broker_id: 0, fenced: false, ..Default::default() }.into());
+    set_default(&mut plan, CONFIGS, "retention.ms=..604800000").unwrap();
+
+    assert_eq!(create(&mut plan, "inherits", counted(1, 1), &[]), Some(CONFIGS));
+    assert_eq!(create(&mut plan, "own", counted(1, 1), &[("retention.ms", "604800000")]), None);
+    let how = step(Operation::Delete, "retention.ms", "");
+    assert_eq!(verdict(plan.alter_configs(&ConfigResource::Topic("own".to_owned()), &how)), Some(CONFIGS));
+
+    set_default(&mut plan, "log.retention.ms", "1000").unwrap();
+    assert_eq!(create(&mut plan, "inherits", counted(1, 1), &[]), None);
 }

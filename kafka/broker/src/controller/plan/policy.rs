@@ -5,7 +5,7 @@
 
 use super::{Plan, Rejection};
 use crate::config::topic_policy::{self as policy, CONFIGS, MAX_PARTITIONS, MIN_FACTOR, MIN_ISR, NAME_PATTERN};
-use crate::config::{InvalidValue, Values, topic};
+use crate::config::{InvalidValue, Source, Values, topic};
 use crate::metadata::{INTERNAL_TOPICS, PartitionImage, schemas};
 use crate::pattern::Pattern;
 use protocol::ErrorCode;
@@ -117,20 +117,41 @@ impl Plan {
             let source = if after.contains_key(key) { "" } else { " by default" };
             format!("topic '{name}' would have {key}={value}{source}")
         };
+        let unknown_default = |key: &topic::TopicKey| {
+            let may_start_to_inherit = before.is_none_or(|before| before.contains_key(key.name));
+            let default = self.unknown_default(key, after).filter(|_| may_start_to_inherit)?;
+            Some(format!(
+                "topic '{name}' would inherit {} from the brokers' files, which the controller cannot check. Set it on \
+                 the topic, or set {default} for the default broker",
+                key.name
+            ))
+        };
 
         if let Some(min) = self.limit(MIN_ISR)?
             && let Some(key) = topic::find(super::features::MIN_ISR)
             && let Some(value) = changed_value(key)
             && !value.parse::<usize>().is_ok_and(|number| number >= min)
         {
-            return Err(violation(MIN_ISR, min, outcome(key.name, &value)));
+            let why = unknown_default(key).unwrap_or_else(|| outcome(key.name, &value));
+            return Err(violation(MIN_ISR, min, why));
         }
         for rule in policy::config_rules(self.rule(CONFIGS).unwrap_or_default()).map_err(unusable)? {
+            if let Some(why) = unknown_default(rule.key) {
+                return Err(violation(CONFIGS, format!("[{}]", rule.text), why));
+            }
             if let Some(value) = changed_value(rule.key).filter(|value| !rule.allows(value)) {
                 return Err(violation(CONFIGS, format!("[{}]", rule.text), outcome(rule.key.name, &value)));
             }
         }
         Ok(())
+    }
+
+    /// The broker setting that `key` is inherited from, if this is a dedicated controller that has no value for it. The
+    /// built-in default then says nothing about the brokers, whose files usually differ from a controller's.
+    fn unknown_default(&self, key: &topic::TopicKey, overrides: &Values) -> Option<&'static str> {
+        let is_dedicated = self.image.settings().cluster.as_ref().is_some_and(|cluster| !cluster.is_broker);
+        let is_unknown = is_dedicated && self.image.layers().topic_value(key, overrides).1 == Source::Default;
+        key.synonyms.first().filter(|_| is_unknown).map(|synonym| synonym.key)
     }
 
     fn is_exempt(&self, name: &str) -> bool {
@@ -141,7 +162,7 @@ impl Plan {
             || self.image.is_restoring()
     }
 
-    /// The cluster-wide value, or else the one in this controller's file. An empty value turns the rule off.
+    /// The cluster-wide value, or else the one in this controller's file. An empty pattern or list turns its rule off.
     fn rule(&self, key: &str) -> Option<&str> {
         let layers = self.image.layers();
         let value = layers.cluster.get(key).or_else(|| layers.statics.get(key));

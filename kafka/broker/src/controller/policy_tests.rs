@@ -173,3 +173,12 @@ fn a_dedicated_controller_does_not_guess_the_brokers_defaults() {
     set_default(&mut plan, "log.retention.ms", "1000").unwrap();
     assert_eq!(create(&mut plan, "inherits", counted(1, 1), &[]), None);
 }
+
+#[test]
+fn a_group_cannot_name_a_dead_letter_topic_that_cannot_be_created() {
+    let mut plan = cluster(&[(NAME_PATTERN, "dlq.app.*")]);
+    for (name, expected) in [("dlq.jobs", Some(NAME_PATTERN)), ("dlq.app", None), ("old", None), ("", None)] {
+        let how = step(Operation::Set, "errors.deadletterqueue.topic.name", name);
+        assert_eq!(verdict(plan.alter_configs(&ConfigResource::Group("g".to_owned()), &how)), expected, "{name}");
+    }
+}

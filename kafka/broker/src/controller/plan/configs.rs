@@ -103,6 +103,9 @@ impl Plan {
             self.check_schema_settings(topic.partitions.len(), &before, &after)?;
             self.check_policy_for_configs(&name, Some(&before), &after)?;
         }
+        if kind == ResourceType::Group {
+            self.check_policy_for_group(&before, &after)?;
+        }
         let job = self.image.job();
         self.push_configs(kind, &name, &before, &after);
         if let Some(id) = self.image.topic(&name).map(|topic| topic.id).filter(|_| starts_tiering) {

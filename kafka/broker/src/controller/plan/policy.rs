@@ -5,7 +5,7 @@
 
 use super::{Plan, Rejection};
 use crate::config::topic_policy::{self as policy, CONFIGS, MAX_PARTITIONS, MIN_FACTOR, MIN_ISR, NAME_PATTERN};
-use crate::config::{InvalidValue, Source, Values, topic};
+use crate::config::{InvalidValue, Source, Values, group, topic};
 use crate::metadata::{INTERNAL_TOPICS, PartitionImage, schemas};
 use crate::pattern::Pattern;
 use protocol::ErrorCode;
@@ -38,6 +38,17 @@ impl Plan {
         self.check_policy_for_partitions(name, assignments.len())?;
         self.check_policy_for_factor(name, None, assignments.first().map_or(0, Vec::len))?;
         self.check_policy_for_configs(name, None, overrides)
+    }
+
+    /// Checks the name of a group's new dead-letter topic, if that does not exist. Otherwise its creation would fail
+    /// only when the first dead letter is due.
+    pub(super) fn check_policy_for_group(&mut self, before: &Values, after: &Values) -> Result<(), Rejection> {
+        let key = group::DEAD_LETTER_TOPIC;
+        let name = after.get(key).filter(|name| before.get(key) != Some(*name)).map_or("", |name| name.trim());
+        if name.is_empty() || self.image.topic(name).is_some() || self.is_exempt(name) {
+            return Ok(());
+        }
+        self.check_policy_for_name(name)
     }
 
     fn check_policy_for_name(&mut self, name: &str) -> Result<(), Rejection> {

@@ -120,7 +120,8 @@ def test_topic_policies(network, page):
     host, terminal = with_broker(network, page)
     terminal.run("topic.policy")
     host.run("ringlog topics create shop.orders")
-    for words, rule in [("orders", "name.pattern"), ("shop.a --partitions 51", "max.partitions"), ("shop.a --config retention.ms=-1", "configs")]:
+    for words, rule in [("orders", "name.pattern"), ("shop.a --partitions 51", "max.partitions"), ("shop.a --config retention.ms=-1", "configs"),
+                        ("shop.a --config cleanup.policy=compact", "configs")]:
         assert f"Violation of topic.policy.{rule}" in terminal.type(f"ringlog topics create {words} 2>&1", code=1)
 
 

@@ -249,7 +249,7 @@ impl<'a> Access<'a> {
 /// Whether a controller that ignores the client's groups might allow a request that they rule out. Kafka and releases
 /// up to 0.4 ignore them. Apart from that, such a controller only misses what the groups allow.
 pub(crate) fn needs_group_support(image: &MetadataImage, client: &Client, key: ApiKey) -> bool {
-    if client.groups().is_empty() || is_named_super_user(image, client) {
+    if !is_subject_to_groups(image, client) {
         return false;
     }
     // No request to a controller needs these.
@@ -258,9 +258,11 @@ pub(crate) fn needs_group_support(image: &MetadataImage, client: &Client, key: A
         || image.clients().acls.denials_of(client.groups()).any(|acl| !for_records.contains(&acl.operation))
 }
 
-/// Whether `super.users` has the client's own principal, so that its groups make no difference.
-pub(crate) fn is_named_super_user(image: &MetadataImage, client: &Client) -> bool {
-    image.settings().security.authorizer.as_ref().is_some_and(|it| it.super_users.contains(client.principal()))
+/// Whether the client's groups can affect its permissions. They cannot without an authorizer, or if `super.users` has
+/// the client's own principal.
+pub(crate) fn is_subject_to_groups(image: &MetadataImage, client: &Client) -> bool {
+    let authorizer = image.settings().security.authorizer.as_ref();
+    !client.groups().is_empty() && authorizer.is_some_and(|it| !it.super_users.contains(client.principal()))
 }
 
 /// An address as Java prints it.

@@ -29,15 +29,14 @@ const NO_GROUPS: &str = "eyJhbGciOiJFZERTQSJ9.\
     eyJzdWIiOiJhbGljZSIsImlhdCI6MCwiZXhwIjo0MDAwMDAwMDAwLCJncm91cHMiOltdfQ.\
     pkw0GVkOFPNmknxw_Fl8qso_nxS_Mrb8UHSZEiiHEZ2JX5QinoWdTOwCmBcMy0EqcTeARfNf9jiEIl7_sfsoDA";
 
-/// The group `ops` may write to the topic `t` and create `new`, and `banned` may do neither.
-fn world(groups_claim: &str) -> World {
+fn world_without_acls(groups_claim: &str, authorizer: &str) -> World {
     let admin = r#"org.apache.kafka.common.security.plain.PlainLoginModule required user_admin="admin";"#;
     let statics = values(&[
         ("sasl.enabled.mechanisms", "OAUTHBEARER,PLAIN"),
         ("listener.name.plaintext.plain.sasl.jaas.config", admin),
         ("sasl.oauthbearer.jwks.endpoint.url", "file:/none"),
         ("sasl.oauthbearer.groups.claim.name", groups_claim),
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("authorizer.class.name", authorizer),
         ("super.users", "User:admin"),
         ("delegation.token.secret.key", "secret"),
     ]);
@@ -47,8 +46,12 @@ fn world(groups_claim: &str) -> World {
     validator.take_keys(JWKS.as_bytes()).unwrap();
     let mut security = SecuritySettings::new(&statics);
     security.listeners.insert("PLAINTEXT".to_owned(), Arc::new(listener));
-    let mut world = World::with(2, 1, BrokerSettings { security, ..BrokerSettings::default() }).started();
+    World::with(2, 1, BrokerSettings { security, ..BrokerSettings::default() }).started()
+}
 
+/// The group `ops` may write to the topic `t` and create `new`, and `banned` may do neither.
+fn world(groups_claim: &str) -> World {
+    let mut world = world_without_acls(groups_claim, "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     let admin = world.connect(0);
     authenticate(&mut world, admin, "PLAIN", "\0admin\0admin");
     assert_eq!(create(&mut world, admin, "t"), ErrorCode::None);
@@ -131,4 +134,11 @@ fn without_the_setting_acls_for_groups_match_nobody() {
     let mut world = world("");
     let conn = session(&mut world, OPS);
     assert_eq!([produce(&mut world, conn), create(&mut world, conn, "new")], [TopicAuthorizationFailed; 2]);
+}
+
+#[test]
+fn without_an_authorizer_a_member_can_create_a_delegation_token() {
+    let mut world = world_without_acls("groups", "");
+    let conn = session(&mut world, OPS);
+    assert_eq!(world.call(conn, 3, &CreateDelegationTokenRequest::default()).error_code, 0);
 }

@@ -10,7 +10,7 @@
 
 use super::controller_request::{Change, Planning};
 use super::tokens;
-use crate::access::is_named_super_user;
+use crate::access::is_subject_to_groups;
 use crate::controller::plan::Plan;
 use crate::metadata::image::Token;
 use crate::metadata::random_uuid;
@@ -49,7 +49,12 @@ fn create(
     let (settings, now_ms) = (tokens::settings(plan.image(), client)?.clone(), planning.now.wall_ms);
     if owner != client.principal() && !planning.access.may(Operation::CreateTokens, Resource::User, &owner) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
-    } else if owner == client.principal() && !client.groups().is_empty() && !is_named_super_user(plan.image(), client) {
+    } else if owner == client.principal() && is_subject_to_groups(plan.image(), client) {
+        tracing::info!(
+            "{} may not create their own delegation token, which would escape the DENY ACLs of their groups; a user \
+             with CREATE_TOKENS can create it for them",
+            security::printable(&owner)
+        );
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     } else if !owner.starts_with("User:") || body.renewers.iter().any(|it| it.principal_type != "User") {
         return Err(ErrorCode::InvalidPrincipalType);

@@ -11,7 +11,7 @@
 //! existing file is modified.
 
 use crate::config::resource::ResourceType;
-use crate::config::{remote, topic};
+use crate::config::{remote, topic, topic_policy};
 use crate::controller::plan::not_taken_over;
 use crate::metadata::batches::Batches;
 use crate::metadata::features::RINGLOG_VERSION;
@@ -23,6 +23,7 @@ use crate::metadata::{MetadataImage, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, backup, 
 use protocol::Uuid;
 use protocol::messages::*;
 use protocol::metadata_record::{MetadataRecord, QuorumRecord};
+use security::acl::GROUP_PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[doc(hidden)]
@@ -81,6 +82,19 @@ pub struct Checkpoint {
     pub left_out: BTreeSet<String>,
     /// The broker epoch to write to `.kafka_cleanshutdown`, so that Kafka sees a clean shutdown.
     pub broker_epoch: i64,
+}
+
+/// A notice for each kind of rule in `image` that Kafka keeps, but does not enforce.
+pub fn unenforced_rules(image: &MetadataImage) -> Vec<&'static str> {
+    let has_group_acls = image.clients().acls.iter().any(|(_, acl)| acl.principal.starts_with(GROUP_PREFIX));
+    let layers = image.layers();
+    let has_policy =
+        layers.cluster.keys().chain(layers.statics.keys()).any(|key| key.starts_with(topic_policy::PREFIX));
+    let notices = [
+        (has_group_acls, "Kafka ignores the ACLs for groups, including DENY. Replace them by ACLs for their members."),
+        (has_policy, "Kafka ignores topic.policy.*. It needs a Java class in create.topic.policy.class.name instead."),
+    ];
+    notices.into_iter().filter_map(|(applies, notice)| applies.then_some(notice)).collect()
 }
 
 impl HandBack<'_> {

@@ -59,6 +59,14 @@ pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> V
     hidden.into_iter().chain(found).collect()
 }
 
+/// Kafka keeps the ACLs of groups but matches nobody with them, so members would gain what these groups are denied.
+pub(super) fn group_denial_blocker(denied_groups: impl IntoIterator<Item = String>) -> Option<Failure> {
+    list_names(denied_groups).map(|groups| {
+        Failure::failed(format!("Kafka would ignore the DENY ACLs of these groups: {groups}"))
+            .hint("replace all ACLs for groups by ACLs for their members; `ringlog acls list` prints them")
+    })
+}
+
 /// The topics whose records Ringlog acknowledges without an fsync.
 pub(super) fn unflushed_topics(survey: &Survey) -> Option<String> {
     list_topics(survey, |topic| topic.is_lazy)
@@ -347,6 +355,12 @@ mod tests {
         let mut survey = kafka();
         survey.topics[0].own.insert("durability".into(), "none".into());
         assert_eq!(blockers(&survey, &Inventory::default(), Program::Kafka).len(), 1);
+    }
+
+    #[test]
+    fn a_groups_denial_blocks_the_rollback() {
+        assert!(group_denial_blocker(Vec::<String>::new()).is_none());
+        assert!(format!("{:?}", group_denial_blocker(["Group:interns".to_owned()])).contains("Group:interns"));
     }
 
     #[test]

@@ -69,7 +69,7 @@ fn check_preconditions(
 ) -> Outcome {
     local.check_cluster_id(survey)?;
     let id = local.id;
-    let mut found = judge::blockers(survey, &surveyor.inventory(survey)?, to);
+    let mut found = query_blockers(surveyor, survey, to)?;
     if !args.accept_pause {
         let unavailability = judge::unavailability(survey, id).join("; ");
         found.extend((!unavailability.is_empty()).then(|| {
@@ -128,7 +128,7 @@ pub fn replace(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Out
         // this very node, so the step continues.
         let blockers = ensure_connected(&mut surveyor, args, &local, io).and_then(|surveyor| {
             let survey = surveyor.survey()?;
-            let blockers = judge::blockers(&survey, &surveyor.inventory(&survey)?, to);
+            let blockers = query_blockers(surveyor, &survey, to)?;
             Ok(Vec::from_iter(local.check_cluster_id(&survey).err().into_iter().chain(blockers)))
         });
         match blockers {
@@ -289,4 +289,13 @@ fn exit_failure(log: &Path) -> Failure {
     let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
     let last: Vec<&str> = text.lines().skip(text.lines().count().saturating_sub(LOG_TAIL_LINES)).collect();
     Failure::failed(format!("Ringlog has exited; {} ends with\n{}", log.display(), last.join("\n")))
+}
+
+/// Asks the cluster for what prevents any node from switching to `to`.
+pub(super) fn query_blockers(surveyor: &mut Surveyor, survey: &Survey, to: Program) -> Result<Vec<Failure>, Failure> {
+    let mut found = judge::blockers(survey, &surveyor.inventory(survey)?, to);
+    if to == Program::Kafka {
+        found.extend(judge::group_denial_blocker(surveyor.denied_groups()?));
+    }
+    Ok(found)
 }

@@ -2,6 +2,7 @@
 //! added and removed in turn, and the cluster must be healthy before each change.
 
 use super::server::Load;
+use super::step::query_blockers;
 use super::{POLL_INTERVAL, StepArgs, judge, print_line};
 use broker::metadata::features::KRAFT_VERSION;
 use cli::cluster::survey::{Node, Survey};
@@ -70,7 +71,7 @@ pub fn check(args: &StepArgs, load: Load, io: &mut Io<'_>) -> Outcome {
 pub fn hand_over(args: &StepArgs, load: Load, to: Program, io: &mut Io<'_>) -> Outcome {
     let mut surveyor = args.node_args.surveyor(args.node_args.local(load)?.as_ref(), io)?;
     let mut survey = args.await_healthy(&mut surveyor, io)?;
-    failure::all(judge::blockers(&survey, &surveyor.inventory(&survey)?, to))?;
+    failure::all(query_blockers(&mut surveyor, &survey, to)?)?;
     let (mut changed_at, mut has_reported) = (Instant::now(), false);
     while let Some(change) = next_change(&survey, to, args.accept_pause)? {
         let (Change::Add(id) | Change::Remove(id), is_added) = (change, matches!(change, Change::Add(_)));

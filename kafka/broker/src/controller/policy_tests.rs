@@ -182,3 +182,10 @@ fn a_group_cannot_name_a_dead_letter_topic_that_cannot_be_created() {
         assert_eq!(verdict(plan.alter_configs(&ConfigResource::Group("g".to_owned()), &how)), expected, "{name}");
     }
 }
+
+#[test]
+fn a_hand_back_says_that_kafka_ignores_the_policy() {
+    let notices = |rules: &[(&str, &str)]| crate::hand_back::unenforced_rules(cluster(rules).image()).concat();
+    assert_eq!(notices(&[]), "");
+    assert!(notices(&[(MAX_PARTITIONS, "5")]).contains("topic.policy"));
+}

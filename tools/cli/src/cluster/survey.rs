@@ -3,13 +3,15 @@
 
 use super::{TopicPartition, election};
 use crate::client::{Address, Client, Error, NodeInfo, Partition, Program, Settings, Topics};
+use client::admin::acls;
 use client::admin::configs::resource::{Entry, Kind, Resource, Source};
 use client::admin::groups;
 use client::admin::quorum::{self, Quorum};
 use client::admin::topics::read;
 use protocol::btree::CollectBTree;
 use protocol::messages::describe_quorum::ReplicaState;
-use protocol::{ApiKey, Uuid};
+use protocol::{ApiKey, ErrorCode, Uuid};
+use security::acl::{Filter, GROUP_PREFIX, Permission};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node counts as caught up with the metadata log if it was at most this long ago. Idle nodes fetch twice per second.
@@ -204,6 +206,15 @@ impl Surveyor {
             self.client.metadata(Topics::Named(&Vec::from_iter(found.hidden.iter().map(String::as_str))))?;
         found.hidden.retain(|name| requested.topic(name).is_none() && !requested.is_missing(name));
         Ok(found)
+    }
+
+    /// The groups that have a DENY ACL, as `Group:NAME`.
+    pub fn denied_groups(&mut self) -> Result<BTreeSet<String>, Error> {
+        let denials = match acls::list(&mut self.client, Filter { permission: Permission::Deny, ..acls::ALL }) {
+            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => Vec::new(),
+            listed => listed?,
+        };
+        Ok(denials.into_iter().map(|acl| acl.principal).filter(|it| it.starts_with(GROUP_PREFIX)).collect_set())
     }
 
     /// The names of a broker's settings that were set dynamically, including secret ones.

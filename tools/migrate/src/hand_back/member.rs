@@ -5,7 +5,7 @@
 //! The log directories belong to Ringlog until the last [step](super::steps), and each step is idempotent.
 
 use super::steps::{self, Job, PreparedLog, Report};
-use super::{HandBackError, print_line};
+use super::{HandBackError, print_line, print_unenforced_rules};
 use broker::PartitionKey;
 use broker::metadata::MetadataImage;
 use broker::metadata::features::RINGLOG_VERSION;
@@ -56,6 +56,7 @@ pub(super) async fn hand_back(
     let image = close_metadata(io, job)
         .await
         .map_err(|why| HandBackError::InTheWay(format!("{}: {why}", home.join(FOLDER).display())))?;
+    print_unenforced_rules(image.as_ref());
     steps::refuse_missing(image.as_ref(), &dirs, |replicas| replicas == [job.settings.node_id])?;
     if let Some(copy) = image.iter().flat_map(MetadataImage::topics).find(|topic| topic.settings.is_mirrored) {
         return Err(HandBackError::InTheWay(format!(

@@ -15,6 +15,7 @@ pub use crate::compat::in_hand_back::*;
 
 use broker::BrokerSettings;
 use broker::config::Values;
+use broker::metadata::MetadataImage;
 use broker::metadata::quorum::QuorumState;
 use dump::Outcome;
 use engine::shard::Io;
@@ -165,6 +166,7 @@ async fn hand_back_single_node(
     if let Some(notice) = known.image.as_ref().and_then(tiered::notice) {
         print_line(&notice);
     }
+    print_unenforced_rules(known.image.as_ref());
     if dry_run {
         print_line(&format!("{shown} would go back to Kafka: {}.", summary(&known)));
         return Ok(None);
@@ -182,6 +184,10 @@ fn summary(known: &MetadataLogs) -> String {
         None => "it gets a metadata log, as kafka-storage format makes one",
     };
     format!("{} topics with {} partitions; {metadata}", image.topic_count(), image.partition_count())
+}
+
+fn print_unenforced_rules(image: Option<&MetadataImage>) {
+    image.into_iter().flat_map(broker::hand_back::unenforced_rules).for_each(print_line);
 }
 
 fn print_report(done: &Report) {

@@ -41,7 +41,7 @@ class Company:
             "listeners": f"PLAINTEXT://{self.broker.address},OAUTH://{self.oauth}", "inter.broker.listener.name": "PLAINTEXT",
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OAUTH:SASL_PLAINTEXT",
             "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": self.provider.url,
-            "sasl.oauthbearer.expected.audience": "kafka", "sasl.oauthbearer.groups.claim.name": "realm_access.roles"})
+            "sasl.oauthbearer.expected.audience": "kafka", "sasl.oauthbearer.groups.claim.name": "$.realm_access.roles"})
         cluster.start()
         self.acl("allow", "Group:ops", "all", "--topic", "ops-", "--prefixed")
 
@@ -120,6 +120,11 @@ def test_a_controller_that_ignores_groups_cannot_bypass_a_deny(stack, tmp_path, 
     assert company.create(["ops"], "ops-a").code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
     error = company.create(["interns"], "own-b")
     assert error.code() == KafkaError.CLUSTER_AUTHORIZATION_FAILED and "does not support ACLs for groups" in error.str()
+
+    company.acl("deny", "Group:temps", "delete", "--topic", "*")
+    admin = AdminClient({**company.client(["temps"]), "allow.auto.create.topics": True})
+    assert admin.list_topics("own-b", 60).topics["own-b"].error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART
+    company.broker.says("does not support ACLs for groups")
     assert b"own-b" not in ours("topics", "list", "-b", company.broker.address).out
 
 
@@ -149,7 +154,8 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
     stack.callback(provider.server_close)
     stack.callback(provider.shutdown)
     stack.enter_context(node.started({
-        **AUTHORIZER, "super.users": "Group:root", "listeners": f"SASL_SSL://{node.address}", LISTENER: url,
+        **AUTHORIZER, "super.users": "Group:root", LISTENER: url,
+        "listeners": f"SASL_SSL://{node.address},SASL_PLAINTEXT://127.0.0.1:{servers.free_port()}",
         "ssl.keystore.location": issue(tmp_path, "node", "/CN=node"), "admin.listener": "https://127.0.0.1:0",
         "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": provider.url,
         "sasl.oauthbearer.expected.audience": "kafka", "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.groups.claim.name": "groups"}))
@@ -176,5 +182,8 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
         assert registry(groups).get("/subjects") == ["orders-value"] * is_allowed
         assert ("orders-value" in json.dumps(browser(groups).call("subjects"))) == is_allowed
 
+    # The second listener ignores groups, and would accept these tokens.
+    node.says("DENY ACLs do not apply on SASL_PLAINTEXT")
     assert registry([7]).call("GET", "/subjects")[0] == 401
     assert Browser(node).log_in(token=provider.token(groups=[7])) == 403
+    assert Api(url, authorization=f"Bearer {provider.token()}").call("GET", "/subjects")[0] == 401

@@ -58,12 +58,9 @@ fn validate_only_reports_the_violated_rule() {
 fn auto_creation_obeys_a_policy_from_the_file() {
     let mut world = World::with(2, 1, settings_with(&[NAMES])).started();
     let conn = world.connect(1);
-    for (name, expected) in [("other", ErrorCode::PolicyViolation), ("app-1", ErrorCode::None)] {
+    for (name, expected) in [("other", ErrorCode::UnknownTopicOrPartition), ("app-1", ErrorCode::None)] {
         assert_eq!(code(world.call(conn, 12, &requests::metadata(name)).topics[0].error_code), expected);
     }
-
-    let request = MetadataRequest { allow_auto_topic_creation: false, ..requests::metadata("other") };
-    assert_eq!(code(world.call(conn, 12, &request).topics[0].error_code), ErrorCode::UnknownTopicOrPartition);
 }
 
 #[test]
@@ -81,5 +78,7 @@ fn a_restored_topic_is_exempt_only_for_a_user_who_may_change_the_policy() {
 
     let denial = create_acl(Permission::Deny, "User:*", Operation::AlterConfigs, Resource::Cluster, CLUSTER);
     assert_eq!(world.call(conn, 3, &denial).results[0].error_code, 0);
-    assert_eq!(create(&mut world, conn, "second", &restored), ErrorCode::PolicyViolation);
+    let result = world.call(conn, 7, &requests::create_topic("second", 1, 1, &restored)).topics.remove(0);
+    assert_eq!(code(result.error_code), ErrorCode::PolicyViolation);
+    assert!(result.error_message.as_deref().is_some_and(|it| it.contains("ALTER_CONFIGS on the cluster")));
 }

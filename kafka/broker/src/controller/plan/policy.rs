@@ -141,7 +141,7 @@ impl Plan {
             || self.image.is_restoring()
     }
 
-    /// The cluster-wide value, or else the one in this controller's file. An empty value turns the rule off.
+    /// The cluster-wide value, or else the one in this controller's file. An empty pattern or list is no rule.
     fn rule(&self, key: &str) -> Option<&str> {
         let layers = self.image.layers();
         let value = layers.cluster.get(key).or_else(|| layers.statics.get(key));

@@ -398,6 +398,7 @@ impl ConsumerGroup {
     /// epoch. A delayed heartbeat, or one that rejoins, may predate partitions that were assigned since. The response
     /// carries the current epoch, with which the member has to report its partitions again.
     fn heartbeat(&mut self, update: &mut GroupUpdate<'_>, request: &ConsumerHeartbeat) -> HeartbeatReply {
+        let principal_bytes = self.principal_bytes();
         self.principal.clone_from(&request.principal);
         let id = &request.member;
         let before = self.members.get(id);
@@ -406,6 +407,9 @@ impl ConsumerGroup {
         let metadata = request.metadata(before.map(|member| &member.metadata));
         let subscription_changed = self.update_member_metadata(update, id, metadata);
         let assignment_changed = self.update_target_and_reconcile(update, id, subscription_changed, owned);
+        if self.principal_bytes() != principal_bytes {
+            self.update_memory_charge(&update.cx.memory);
+        }
         let must_revoke = self.members.get(id).is_some_and(|member| member.state == MemberState::UnrevokedPartitions);
         if must_revoke && !is_current && request.owned.is_some() {
             self.must_resend_owned.insert(id.clone());

@@ -18,6 +18,7 @@ use crate::memory::MemoryLimit;
 use crate::pattern::Pattern;
 use protocol::Uuid;
 use protocol::btree::CollectBTree;
+use security::acl::GROUP_PREFIX;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The partitions that a group may assign, and the memory that is reserved for them.
@@ -121,7 +122,14 @@ impl ConsumerGroup {
 
         let matched: usize = self.patterns.values().map(|resolved| resolved.topics.len()).sum();
         let assignment = self.reservation.bytes.max(self.owners.len() * ASSIGNED_PARTITION_BYTES);
-        self.reservation.charge = memory.pool.charge(CONSUMER_GROUP_BYTES + assignment + matched * MATCHED_TOPIC_BYTES);
+        let own = CONSUMER_GROUP_BYTES + self.principal_bytes();
+        self.reservation.charge = memory.pool.charge(own + assignment + matched * MATCHED_TOPIC_BYTES);
+    }
+
+    /// The memory of the groups in the OAuth token of the last heartbeat's user. They may outlive that user's connection.
+    pub(super) fn principal_bytes(&self) -> usize {
+        let names = self.principal.iter().flat_map(|client| client.groups().names());
+        names.map(|name| size_of::<String>() + GROUP_PREFIX.len() + name.len()).sum()
     }
 
     /// Frees the group's maps after the last member has left. The group may stay in memory for days, until its offsets

@@ -224,3 +224,18 @@ fn a_topic_name_that_kafka_could_not_load_is_refused() {
     let name = "t".repeat(RECORD_TEXT_BYTES_MAX + 1);
     assert_eq!(s.beat_now(Beat::join("a").names(&[name.as_str()])), Err(ErrorCode::InvalidRequest));
 }
+
+#[test]
+fn a_consumer_group_is_charged_for_the_groups_of_its_principal() {
+    let used_with = |name: &str| {
+        let (address, mut scene) = (std::net::SocketAddr::from(([127, 0, 0, 1], 1)), Scene::with_topics(&[("t", 1)]));
+        let (mut client, mut beat) = (crate::Client::new(address, address), super::consumers::Beat::join("a"));
+        let mut principal = crate::client::Principal::new("User:alice".to_owned());
+        principal.groups = security::acl::Groups::new([name]).unwrap();
+        client.identity = Some(std::sync::Arc::new(principal));
+        beat.0.principal = Some(Box::new(client));
+        assert!(scene.beat_now(beat).is_ok());
+        used(&scene)
+    };
+    assert_eq!(used_with(&"g".repeat(1_001)) - used_with("g"), 1_000);
+}

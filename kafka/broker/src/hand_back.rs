@@ -94,7 +94,7 @@ pub fn unenforced_rules(image: &MetadataImage) -> Vec<&'static str> {
         (has_group_acls, "Kafka ignores the ACLs for groups, including DENY. Replace them by ACLs for their members."),
         (has_policy, "Kafka ignores topic.policy.*. It needs a Java class in create.topic.policy.class.name instead."),
     ];
-    notices.into_iter().filter_map(|(applies, notice)| applies.then_some(notice)).collect()
+    notices.into_iter().filter(|(applies, _)| *applies).map(|(_, notice)| notice).collect()
 }
 
 impl HandBack<'_> {

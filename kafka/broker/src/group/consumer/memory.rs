@@ -126,7 +126,7 @@ impl ConsumerGroup {
         self.reservation.charge = memory.pool.charge(own + assignment + matched * MATCHED_TOPIC_BYTES);
     }
 
-    /// The memory of the groups in the OAuth token of the last heartbeat's user. They may outlive that user's connection.
+    /// The memory of the principal's OAuth groups, which may outlive its connection.
     pub(super) fn principal_bytes(&self) -> usize {
         let names = self.principal.iter().flat_map(|client| client.groups().names());
         names.map(|name| size_of::<String>() + GROUP_PREFIX.len() + name.len()).sum()

@@ -229,7 +229,7 @@ fn a_topic_name_that_kafka_could_not_load_is_refused() {
 fn a_consumer_group_is_charged_for_the_groups_of_its_principal() {
     let used_with = |name: &str| {
         let (address, mut scene) = (std::net::SocketAddr::from(([127, 0, 0, 1], 1)), Scene::with_topics(&[("t", 1)]));
-        let (mut client, mut beat) = (crate::Client::new(address, address), super::consumers::Beat::join("a"));
+        let (mut client, mut beat) = (crate::Client::new(address, address), Beat::join("a"));
         let mut principal = crate::client::Principal::new("User:alice".to_owned());
         principal.groups = security::acl::Groups::new([name]).unwrap();
         client.identity = Some(std::sync::Arc::new(principal));

@@ -13,7 +13,7 @@ const SOURCES: &str = "node/src";
 const ORDER: &str = "sys systemd output logging log_throttle machine version failure help start_args budget driver \
     cache_memory counters lifecycle request_kinds disk_reads journal_dirs store mailboxes zero_copy \
     listen zookeeper format_state kafka_bootstrap initial_users initial_topics config \
-    security_checks credential_reload authenticator reconfig shard_settings \
+    security_checks credential_reload kerberos authenticator reconfig shard_settings \
     transports cluster ensemble schema_registry metrics recover shard remote_storage shards \
     banner boot args+commands+scripts entry internal compat";
 

@@ -3,6 +3,7 @@ import contextlib
 import pathlib
 import re
 import resource
+import socket
 import struct
 import subprocess
 import time
@@ -267,17 +268,21 @@ def test_a_thousand_logins_at_once_do_not_stop_a_producer(realm):
         cluster.create("t", 1, 1)
         with Load(cluster, "t") as load, contextlib.ExitStack() as stack:
             before_kib, threads = usage(node, "VmRSS"), usage(node, "Threads")
-            logins = [(Login(), stack.enter_context(handshake(node.clear))) for _ in range(1000)]
+            tickets, started = [Login() for _ in range(1000)], time.monotonic()
             with realm.hanging():
+                # A login may take 30 s, which is too short for a thousand consecutive round trips on a busy machine.
+                logins = [(it, stack.enter_context(socket.create_connection(("127.0.0.1", node.clear), 60))) for it in tickets]
                 for login, sock in logins:
+                    raw.send(sock, 17, 1, raw.string("GSSAPI"))
                     send_token(sock, login.ticket)
                 load.goes_on()
                 for login, sock in logins:
+                    assert raw.response(sock).take("h") == 0
                     send_token(sock, login.choice(challenge(sock)))
                 assert [challenge(sock) for _, sock in logins] == [b""] * 1000
                 load.goes_on()
             names = [it.read_text() for it in pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/comm")]
-            print("growth:", usage(node, "VmRSS") - before_kib, "KiB, and", len(names) - threads, "threads")
+            print("growth:", usage(node, "VmRSS") - before_kib, "KiB, and", len(names) - threads, "threads, after", time.monotonic() - started, "s")
             assert usage(node, "VmRSS") - before_kib < 64 << 10
             assert 5 <= sum(name.startswith("kerberos") for name in names) <= 7
 

@@ -36,25 +36,23 @@ impl Listeners {
 
         // A listener that needs both a certificate and SASL accepts neither alone.
         let (mut mutual, mut validators) = (Vec::new(), Vec::<Arc<Validator>>::new());
+        let mut any_reads_groups = false;
         for (name, listener) in
             config.listeners.iter().filter_map(|it| config.security.listeners.get_key_value(&it.name))
         {
             if asks_for_certificates && listener.certificates != Certificates::None && !listener.protocol.has_sasl() {
                 mutual.push((name.clone(), Arc::clone(listener)));
             }
-            for offer in
-                listener.offers.iter().filter(|_| is_private && listener.certificates != Certificates::Required)
-            {
+            for offer in &listener.offers {
                 if let Check::Bearer(validator) = &offer.check {
-                    validators.push(Arc::clone(validator));
+                    any_reads_groups |= validator.reads_groups();
+                    let is_enough = is_private && listener.certificates != Certificates::Required;
+                    validators.extend(is_enough.then(|| Arc::clone(validator)));
                 }
             }
         }
-        // A listener that ignores groups would accept a token that the others refuse for its groups, and hide their
-        // DENY ACLs.
-        if validators.iter().any(|validator| validator.reads_groups()) {
-            validators.retain(|validator| validator.reads_groups());
-        }
+        // A listener that ignores groups would hide their DENY ACLs.
+        validators.retain(|validator| validator.reads_groups() == any_reads_groups);
         (!mutual.is_empty() || !validators.is_empty()).then_some(Listeners { renewal, mutual, validators })
     }
 }
@@ -90,7 +88,10 @@ impl console::Authenticator for Listeners {
     }
 
     fn identify_token_with_groups(&self, token: &str) -> Result<(Claims, Groups), Rejection> {
-        verdict(self.validators.iter().map(|validator| validator.validate_with_groups(token, now_ms())))
+        // A refusal for the groups is final, or a listener with another claim would accept the token without them.
+        let (claims, groups) =
+            verdict(self.validators.iter().map(|it| it.validate_apart_from_groups(token, now_ms())))?;
+        Ok((claims, groups.map_err(|why| Rejection::Invalid(why.to_owned()))?))
     }
 }
 

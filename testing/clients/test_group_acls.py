@@ -18,6 +18,7 @@ from test_console_logins import AUTHORIZER, Browser
 pytestmark = pytest.mark.ours
 #: Nodes and the administrator are anonymous super users on the listeners without SASL.
 SUPER_USERS = {**AUTHORIZER, "super.users": "User:ANONYMOUS;Group:root", "min.insync.replicas": 1}
+PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_bob="secret";'
 
 
 class Released(Node):
@@ -187,3 +188,31 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
     assert registry([7]).call("GET", "/subjects")[0] == 401
     assert Browser(node).log_in(token=provider.token(groups=[7])) == 403
     assert Api(url, authorization=f"Bearer {provider.token()}").call("GET", "/subjects")[0] == 401
+
+
+@pytest.mark.parametrize("first, second, member_status", [
+    ({"ssl.client.auth": "required"}, {}, 401),
+    ({}, {"groups.claim.name": "roles", "groups.claim.required": "false"}, 200)])
+def test_no_other_listener_vouches_for_a_token_without_its_groups(stack, tmp_path, first, second, member_status):
+    provider, node, url = Provider(tmp_path), Node(tmp_path, 1), f"http://127.0.0.1:{servers.free_port()}"
+    stack.callback(provider.server_close)
+    stack.callback(provider.shutdown)
+    store = issue(tmp_path, "node", "/CN=node")
+    stack.enter_context(node.started({
+        **AUTHORIZER, "super.users": "User:root", LISTENER: url,
+        "listeners": f"SASL_SSL://{node.address},SASL_PLAINTEXT://127.0.0.1:{servers.free_port()},SSL://127.0.0.1:{servers.free_port()}",
+        "ssl.keystore.location": store, "ssl.truststore.location": store, "listener.name.ssl.ssl.client.auth": "required",
+        "sasl.enabled.mechanisms": "OAUTHBEARER,PLAIN", "sasl.oauthbearer.jwks.endpoint.url": provider.url,
+        "listener.name.sasl_ssl.plain.sasl.jaas.config": PLAIN, "listener.name.sasl_plaintext.plain.sasl.jaas.config": PLAIN,
+        "sasl.oauthbearer.expected.audience": "kafka", "listener.name.sasl_ssl.sasl.oauthbearer.groups.claim.name": "groups",
+        **{f"listener.name.sasl_ssl.{key}": value for key, value in first.items()},
+        **{f"listener.name.sasl_plaintext.sasl.oauthbearer.{key}": value for key, value in second.items()}}))
+
+    def status(**claims):
+        return Api(url, authorization=f"Bearer {provider.token(**claims)}").call("GET", "/subjects")[0]
+
+    wait_for(lambda: status(groups=["ops"]) == member_status)
+    assert status(groups=[7]) == status() == 401
+
+    # A node's token has no groups, and a super user needs none.
+    assert status(sub="root") == member_status

@@ -17,6 +17,8 @@ pub(super) struct GroupsClaim {
     name: String,
     /// A client may be able to leave the claim out, by not requesting its scope.
     is_required: bool,
+    /// The names of the users in `super.users`.
+    super_users: Vec<String>,
 }
 
 impl GroupsClaim {
@@ -31,7 +33,14 @@ impl GroupsClaim {
             );
         }
         let is_optional = keys.get(REQUIRED_KEY).is_some_and(|word| word.eq_ignore_ascii_case("false"));
-        Ok(Some(GroupsClaim { name: name.to_owned(), is_required: !is_optional }))
+        let principals = keys.get("super.users").unwrap_or_default().split(';');
+        let super_users = principals.filter_map(|it| it.trim().strip_prefix("User:")).map(str::to_owned).collect();
+        Ok(Some(GroupsClaim { name: name.to_owned(), is_required: !is_optional, super_users }))
+    }
+
+    /// Whether the user's groups make no difference. That covers the nodes, whose tokens rarely have the claim.
+    pub(super) fn exempts(&self, user: &str) -> bool {
+        self.super_users.iter().any(|name| name == user)
     }
 
     /// The groups in a token's claims. The error is the reason to log.

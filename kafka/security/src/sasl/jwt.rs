@@ -190,6 +190,16 @@ impl Validator {
 
     /// Like [`Validator::validate`], and also returns the user's groups.
     pub fn validate_with_groups(&self, token: &str, now_ms: i64) -> Result<(Claims, Groups), Invalid> {
+        let (claims, groups) = self.validate_apart_from_groups(token, now_ms)?;
+        Ok((claims, groups.map_err(Invalid::Token)?))
+    }
+
+    /// Like [`Validator::validate_with_groups`], but the reason to refuse a token only for its groups is the inner error.
+    pub fn validate_apart_from_groups(
+        &self,
+        token: &str,
+        now_ms: i64,
+    ) -> Result<(Claims, Result<Groups, &'static str>), Invalid> {
         let parts = || {
             let (signed, signature) = token.rsplit_once('.')?;
             (signed.matches('.').count() == 1).then_some((signed, decode(signature)?, part(token, 0)?))
@@ -232,11 +242,8 @@ impl Validator {
             "its audience is not in sasl.oauthbearer.expected.audience",
         )?;
 
-        // Java's `trim`. Rust's also removes Unicode spaces, which would give another user the principal `admin`.
-        let subject = claims[&self.subject_claim].as_str().map(|name| name.trim_matches(|it| it <= ' '));
-        let subject = subject.filter(|name| !name.is_empty());
-        let subject = subject.ok_or(Invalid::Token("it names no subject"))?.to_owned();
-        Ok((Claims { subject, expires_ms }, self.groups_in(&claims)?))
+        let subject = self.subject_in(&claims).ok_or(Invalid::Token("it names no subject"))?.to_owned();
+        Ok((Claims { subject, expires_ms }, self.groups_in(&claims)))
     }
 
     /// Whether it reads groups from tokens.
@@ -249,9 +256,14 @@ impl Validator {
         self.groups_in(&part(token, 1)?).ok()
     }
 
-    fn groups_in(&self, claims: &Value) -> Result<Groups, Invalid> {
-        let Some(claim) = &self.groups_claim else { return Ok(Groups::default()) };
-        claim.groups_in(claims).map_err(Invalid::Token)
+    fn subject_in<'a>(&self, claims: &'a Value) -> Option<&'a str> {
+        // Java's `trim`. Rust's also removes Unicode spaces, which would give another user the principal `admin`.
+        Some(claims[&self.subject_claim].as_str()?.trim_matches(|it| it <= ' ')).filter(|name| !name.is_empty())
+    }
+
+    fn groups_in(&self, claims: &Value) -> Result<Groups, &'static str> {
+        let applies = |claim: &&GroupsClaim| !self.subject_in(claims).is_some_and(|user| claim.exempts(user));
+        self.groups_claim.as_ref().filter(applies).map_or_else(|| Ok(Groups::default()), |it| it.groups_in(claims))
     }
 
     /// Requests an early fetch for the key that a token's header names.

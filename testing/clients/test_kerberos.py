@@ -261,6 +261,13 @@ def test_a_large_request_can_follow_the_last_raw_token(realm):
         assert raw.response(sock).take("i") > 0
 
 
+def test_a_principal_without_a_user_name_is_refused_at_its_first_token(realm):
+    realm.kinit("alice")
+    with single(realm, {"sasl.kerberos.principal.to.local.rules": "RULE:[2:$1]"}) as cluster, handshake(cluster.start()[1].clear, version=0) as sock:
+        sock.sendall(sized(Login().ticket))
+        assert sock.recv(1) == b""
+
+
 def test_a_key_with_a_wrong_version_number_works_only_for_its_principal(realm):
     realm.add("other/localhost"), realm.kinit("alice")
     realm.kadmin("ktadd", "-norandkey", "-k", realm.keytab("kafka"), "other/localhost")

@@ -90,7 +90,7 @@ impl<S: Storage> Broker<S> {
                 let Some(auth) = self.connections.auth_of(conn) else { return };
                 auth.state = SaslState::Kerberos { exchange, is_raw };
                 if is_raw {
-                    // The ticket is valid, and a request of any size can arrive together with the last token.
+                    // The ticket has proven a user, and a request of any size can arrive together with the last token.
                     self.effects.push_back(Effect::Control { conn, control: Control::FrameBytesMax(None) });
                 }
                 let response =

@@ -51,10 +51,10 @@ pub struct Acceptor {
 #[derive(Clone, Debug, Default)]
 pub struct Exchange(Option<Box<Verified>>);
 
-/// A client with a valid ticket, which has yet to prove that it has the session key.
+/// A client with a valid ticket and a user name, which has yet to complete the exchange with its session key.
 #[derive(Clone, Debug)]
 struct Verified {
-    principal: String,
+    user: String,
     context: Context,
     /// The wrapped offer, until it has been sent.
     offer: Option<Vec<u8>>,
@@ -153,9 +153,16 @@ impl Acceptor {
     fn verify_ticket(&self, token: &[u8]) -> Outcome {
         match self.accept(token) {
             Ok(Ok(Accepted { principal, token, offer, context })) => {
+                let user = match self.config.rules.apply(&principal, &self.default_realm) {
+                    Ok(user) => user,
+                    Err(why) => {
+                        return refused(None, format!("{RULES} gives {} no user name: {why}", printable(&principal)));
+                    }
+                };
+
                 // librdkafka requests mutual authentication, and Java does not.
                 let (challenge, offer) = if token.is_empty() { (offer, None) } else { (token, Some(offer)) };
-                Outcome::Challenge(challenge, Exchange(Some(Box::new(Verified { principal, context, offer }))))
+                Outcome::Challenge(challenge, Exchange(Some(Box::new(Verified { user, context, offer }))))
             }
             Ok(Err(error)) => self.explain(&error),
             Err(why) => Outcome::Retry(why),
@@ -210,8 +217,8 @@ impl Acceptor {
 
     /// Handles the client's choice of a security layer. As in Kafka, the authorization id behind it is ignored: Java sends
     /// its own principal there, and kafka-python the broker's. An error is the broker's fault.
-    fn finish(&self, Verified { principal, context, .. }: &Verified, token: &[u8]) -> Result<Outcome, String> {
-        let (library, name) = (library::load()?, printable(principal));
+    fn finish(&self, Verified { user, context, .. }: &Verified, token: &[u8]) -> Result<Outcome, String> {
+        let (library, name) = (library::load()?, printable(user));
         let unwrapped = library.unwrap(context, token);
         let choice = match unwrapped.map_err(|error| format!("cannot continue the login of {name}: {error}"))? {
             Ok(choice) => choice,
@@ -220,11 +227,7 @@ impl Acceptor {
         if choice.len() < NO_SECURITY_LAYER.len() || choice[0] != NO_SECURITY_LAYER[0] {
             return Ok(refused(None, format!("{name} requests a SASL security layer; use SASL_SSL for encryption")));
         }
-
-        Ok(match self.config.rules.apply(principal, &self.default_realm) {
-            Ok(user) => Outcome::Proven(user),
-            Err(why) => refused(None, format!("{RULES} gives {name} no user name: {why}")),
-        })
+        Ok(Outcome::Proven(user.clone()))
     }
 }
 

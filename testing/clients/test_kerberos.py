@@ -145,8 +145,8 @@ def test_a_start_names_what_is_missing(realm, monkeypatch):
 
     other = realm.folder / "other.conf"
     with monkeypatch.context() as patch:
-        patch.setenv("KAFKA_OPTS", f"-Djava.security.krb5.realm={REALM}")
-        assert "-Djava.security.krb5.realm in KAFKA_OPTS is not supported" in refusal()
+        patch.setenv("KAFKA_OPTS", "-Djava.security.krb5.realm=OTHER.TEST")
+        assert "set default_realm = OTHER.TEST" in refusal()
         patch.setenv("KAFKA_OPTS", f"-Djava.security.krb5.conf={other}")
         other.write_text("[libdefaults]\ndns_lookup_realm = false\n")
         assert f"needs default_realm in {other}" in refusal()

@@ -63,17 +63,16 @@ impl Entry {
 
 /// Checks that the library loads, and that it has the configuration that Java would have. Blocks.
 pub(super) fn check_library() -> Result<(), String> {
-    let (library, properties) = (library::load()?, jvm_properties());
-    for name in ["java.security.krb5.realm", "java.security.krb5.kdc"] {
-        if properties.contains_key(name) {
-            let file = config_file();
-            return Err(format!("-D{name} in KAFKA_OPTS is not supported; set default_realm and its kdc in {file}"));
-        }
+    let (library, file) = (library::load()?, config_file());
+    if !library.has_valid_config() {
+        return Err(format!("{file} or a file that it includes is unreadable or malformed; `klist` prints why"));
     }
-    if library.has_valid_config() {
-        return Ok(());
+    match jvm_properties().remove("java.security.krb5.realm") {
+        Some(realm) if library.default_realm().as_ref() != Some(&realm) => Err(format!(
+            "-Djava.security.krb5.realm in KAFKA_OPTS has no effect; set default_realm = {realm} and its kdc in {file}"
+        )),
+        _ => Ok(()),
     }
-    Err(format!("{} or a file that it includes is unreadable or malformed; `klist` prints why", config_file()))
 }
 
 /// The library's `krb5.conf`.

@@ -160,7 +160,7 @@ fn a_bad_rule_cannot_be_set_and_an_inherited_one_allows_nothing() {
 fn a_dedicated_controller_does_not_guess_the_brokers_defaults() {
     let mut dedicated = ClusterSettings::new(&values(&[]));
     dedicated.is_broker = false;
-    let settings = BrokerSettings { cluster: Some(dedicated), ..settings_with(&[]) };
+    let settings = BrokerSettings { cluster: Some(dedicated), ..settings_with(&[("log.retention.hours", "168")]) };
     let mut plan = Plan::new(MetadataImage::new(Arc::new(settings)));
     plan.push(RegisterBrokerRecord { broker_id: 0, fenced: false, ..Default::default() }.into());
     set_default(&mut plan, CONFIGS, "retention.ms=..604800000").unwrap();

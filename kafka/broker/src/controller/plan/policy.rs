@@ -157,11 +157,12 @@ impl Plan {
         Ok(())
     }
 
-    /// The broker setting that `key` is inherited from, if this is a dedicated controller that has no value for it. The
-    /// built-in default then says nothing about the brokers, whose files usually differ from a controller's.
+    /// The broker setting that `key` is inherited from, if this is a dedicated controller and the cluster has no value for it.
+    /// Its own file says nothing about the brokers'.
     fn unknown_default(&self, key: &topic::TopicKey, overrides: &Values) -> Option<&'static str> {
         let is_dedicated = self.image.settings().cluster.as_ref().is_some_and(|cluster| !cluster.is_broker);
-        let is_unknown = is_dedicated && self.image.layers().topic_value(key, overrides).1 == Source::Default;
+        let source = self.image.layers().topic_value(key, overrides).1;
+        let is_unknown = is_dedicated && !matches!(source, Source::Topic | Source::DynamicDefault);
         key.synonyms.first().filter(|_| is_unknown).map(|synonym| synonym.key)
     }
 

@@ -59,6 +59,12 @@ pub(super) fn blockers(survey: &Survey, inventory: &Inventory, to: Program) -> V
     hidden.into_iter().chain(found).collect()
 }
 
+/// Whether a broker reads groups from OAuth tokens, on any listener. Otherwise the ACLs of groups have no effect.
+pub(super) fn reads_groups(inventory: &Inventory) -> bool {
+    let mut names = inventory.settings.values().flat_map(|settings| settings.keys());
+    names.any(|name| name.ends_with("sasl.oauthbearer.groups.claim.name"))
+}
+
 /// Kafka keeps the ACLs of groups but matches nobody with them, so members would gain what these groups are denied.
 pub(super) fn group_denial_blocker(denied_groups: impl IntoIterator<Item = String>) -> Option<Failure> {
     list_names(denied_groups).map(|groups| {
@@ -359,6 +365,12 @@ mod tests {
 
     #[test]
     fn a_groups_denial_blocks_the_rollback() {
+        let mut inventory = Inventory::default();
+        assert!(!reads_groups(&inventory));
+        let claim = "listener.name.sso.sasl.oauthbearer.groups.claim.name";
+        inventory.settings.insert(1, [(claim.to_owned(), "groups".to_owned())].into());
+        assert!(reads_groups(&inventory));
+
         assert!(group_denial_blocker(Vec::<String>::new()).is_none());
         assert!(format!("{:?}", group_denial_blocker(["Group:interns".to_owned()])).contains("Group:interns"));
     }

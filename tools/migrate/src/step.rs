@@ -304,8 +304,9 @@ fn exit_failure(log: &Path) -> Failure {
 
 /// Asks the cluster for what prevents any node from switching to `to`.
 pub(super) fn query_blockers(surveyor: &mut Surveyor, survey: &Survey, to: Program) -> Result<Vec<Failure>, Failure> {
-    let mut found = judge::blockers(survey, &surveyor.inventory(survey)?, to);
-    if to == Program::Kafka {
+    let inventory = surveyor.inventory(survey)?;
+    let mut found = judge::blockers(survey, &inventory, to);
+    if to == Program::Kafka && judge::reads_groups(&inventory) {
         found.extend(judge::group_denial_blocker(surveyor.denied_groups()?));
     }
     Ok(found)

@@ -225,9 +225,12 @@ impl Resource {
         if self.kind != Kind::Brokers || set.is_empty() {
             return Ok(Vec::new());
         }
-        let one = list(client, Kind::Brokers)?.into_iter().next().unwrap_or_default();
-        let name = if self.name.is_empty() { one } else { self.name.clone() };
-        let known = Resource::new(Kind::Brokers, name).read(client, true)?;
+
+        // Any broker knows the keys of the default one. One that has just crashed is still listed.
+        let mut names = if self.name.is_empty() { list(client, Kind::Brokers)? } else { vec![self.name.clone()] };
+        let last = names.pop().unwrap_or_default();
+        let mut read = |name: String| Resource::new(Kind::Brokers, name).read(client, true);
+        let known = names.into_iter().find_map(|name| read(name).ok()).map_or_else(|| read(last), Ok)?;
         let known: Vec<&str> = known.iter().filter(|entry| !entry.is_strange).map(|entry| &*entry.name).collect();
         let is_known =
             |name: &&str| known.contains(name) || UNLISTED.contains(name) || name.starts_with("listener.name.");

@@ -122,6 +122,7 @@ def test_a_controller_that_ignores_groups_cannot_bypass_a_deny(stack, tmp_path, 
     error = company.create(["interns"], "own-b")
     assert error.code() == KafkaError.CLUSTER_AUTHORIZATION_FAILED and "does not support ACLs for groups" in error.str()
 
+    company.acl("allow", "alice", "describe", "--topic", "own-", "--prefixed")
     company.acl("deny", "Group:temps", "delete", "--topic", "*")
     admin = AdminClient({**company.client(["temps"]), "allow.auto.create.topics": True})
     assert admin.list_topics("own-b", 60).topics["own-b"].error.code() == KafkaError.UNKNOWN_TOPIC_OR_PART

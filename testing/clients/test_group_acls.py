@@ -99,6 +99,17 @@ def test_groups_count_at_the_broker_and_the_controller_and_change_with_the_token
     wait_for(lambda: send(producer, "ops-a") == KafkaError.TOPIC_AUTHORIZATION_FAILED)
 
 
+def test_a_wildcard_stays_one_among_prefixes(stack, tmp_path):
+    company = Company(stack, tmp_path, Node(tmp_path, 9, "controller"))
+    rule, address = ["Group:interns", "create", "--topic", "*", "--prefixed"], company.broker.address
+    company.acl("deny", *rule)
+    assert company.create(["ops", "interns"], "ops-a").code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+
+    ours("kafka-acls", "--bootstrap-server", address, "--add", "--deny-principal", "Group:interns", "--operation", "Create",
+         "--topic", "*", "--resource-pattern-type", "prefixed")
+    assert b"Removed 2 rules" in ours("acls", "remove", *rule, "-b", address).out
+
+
 def test_a_token_with_too_many_groups_is_refused(stack, tmp_path):
     company = Company(stack, tmp_path, Node(tmp_path, 9, "controller"))
     names = [f"g{number}" for number in range(255)]

@@ -58,7 +58,7 @@ struct RuleArgs {
     operations: Vec<String>,
     #[command(flatten)]
     resources: ResourceArgs,
-    /// Treat resource names as prefixes.
+    /// Treat resource names as prefixes; '*' still means all.
     #[arg(long)]
     prefixed: bool,
     /// Only for clients at this address, or in this subnet (10.0.0.0/8).
@@ -98,7 +98,12 @@ pub fn run(args: &AclsArgs, io: &mut Io<'_>) -> Outcome {
         Action::Allow(args) => add(args, Permission::Allow, io),
         Action::Deny(args) => add(args, Permission::Deny, io),
         Action::Remove(args) => {
-            let unwanted = args.rules(Permission::Any)?;
+            let mut unwanted = args.rules(Permission::Any)?;
+
+            // Releases up to 0.4 stored * as a prefix.
+            let wildcards = unwanted.iter().filter(|acl| args.prefixed && acl.name == "*");
+            let as_prefixes = Vec::from_iter(wildcards.map(|acl| Acl { pattern: Pattern::Prefixed, ..acl.clone() }));
+            unwanted.extend(as_prefixes);
             match acls::remove(&mut args.brokers.connect(io)?, unwanted.iter().map(acls::exactly))? {
                 0 => Err(Failure::not_found("there is no such ACL").hint("ringlog acls list prints them")),
                 count => Ok(writeln!(io.out, "Removed {}.", counted(count as u64, "rule"))?),
@@ -129,8 +134,9 @@ impl RuleArgs {
             operations.first().ok_or_else(|| {
                 Failure::usage(format!("{} does not apply to a {resource}", self.operations.join(",")))
             })?;
-            let pattern =
-                if self.prefixed && resource != Resource::Cluster { Pattern::Prefixed } else { Pattern::Literal };
+            // As a prefix, * would match nothing.
+            let is_prefix = self.prefixed && resource != Resource::Cluster && name != "*";
+            let pattern = if is_prefix { Pattern::Prefixed } else { Pattern::Literal };
             for operation in operations {
                 rules::check_operation(resource, operation)?;
                 let host = self.host.clone().unwrap_or_else(|| "*".to_owned());

@@ -197,6 +197,8 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
 
     # The second listener ignores groups, and would accept these tokens.
     node.says("DENY ACLs do not apply on SASL_PLAINTEXT")
+    node.says("its members bypass on listener SASL_PLAINTEXT")
+    assert "bypass on listener SASL_SSL" not in node.said()
     assert registry([7]).call("GET", "/subjects")[0] == 401
     assert Browser(node).log_in(token=provider.token(groups=[7])) == 403
     assert Api(url, authorization=f"Bearer {provider.token()}").call("GET", "/subjects")[0] == 401

@@ -19,6 +19,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 use audit::Action;
 use protocol::{ApiKey, ErrorCode, Uuid};
 use security::acl::{Authorizer, CLUSTER, Operation, Requester, Resource, Verdict};
+use security::sasl::server::Check;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -243,6 +244,23 @@ impl<'a> Access<'a> {
     pub(crate) fn cluster_operations(&self, is_requested: bool) -> i32 {
         let is_hidden = is_requested && !self.may_on_cluster(Operation::Describe);
         if is_hidden { 0 } else { self.operations(is_requested, Resource::Cluster, CLUSTER) }
+    }
+}
+
+/// Warns at the first DENY ACL of a group, if a listener of this broker accepts OAuth tokens without reading groups.
+pub(crate) fn warn_of_ignored_denials(old: &MetadataImage, new: &MetadataImage) {
+    let settings = new.settings();
+    let is_first = new.clients().acls.has_group_denials() && !old.clients().acls.has_group_denials();
+    if !is_first || settings.security.authorizer.is_none() || settings.cluster.as_ref().is_some_and(|it| !it.is_broker) {
+        return;
+    }
+    let ignores_groups = |check: &Check| matches!(check, Check::Bearer(it) if !it.reads_groups());
+    for (name, listener) in &settings.security.listeners {
+        if listener.offers.iter().any(|offer| ignores_groups(&offer.check)) {
+            tracing::warn!(
+                "a group has a DENY ACL, which its members bypass on listener {name}; set sasl.oauthbearer.groups.claim.name"
+            );
+        }
     }
 }
 

@@ -77,6 +77,9 @@ impl<S: Storage> Broker<S> {
 
         self.apply_image_to_coordinators(&old);
         self.fetch_sessions.apply_image(&old, &self.image);
+        if self.shard == CONTROLLER {
+            crate::access::warn_of_ignored_denials(&old, &self.image);
+        }
         self.connections.follow_brokers(&old, &self.image, self.now.mono_ms);
         self.partitions.handle_stray_logs(&self.image);
         if !self.image.has_same_broker_configs(&old) {

@@ -194,6 +194,11 @@ impl Acls {
         self.by_id.get(&id).map(|acl| &**acl)
     }
 
+    /// Whether any DENY ACL names a group.
+    pub fn has_group_denials(&self) -> bool {
+        !self.group_denials.is_empty()
+    }
+
     /// The DENY ACLs that apply to the members of `groups`.
     pub fn denials_of<'a>(&'a self, groups: &'a Groups) -> impl Iterator<Item = &'a Acl> {
         self.group_denials.values().map(|acl| &**acl).filter(|acl| groups.matches(&acl.principal))

@@ -32,9 +32,13 @@ pub(super) fn validate(name: &str, value: &str) -> Result<(), InvalidValue> {
     }
 }
 
+fn unexpected(key: &str, value: &str, expected: String) -> InvalidValue {
+    InvalidValue::saying(key, value, format!("Invalid value {value} for configuration {key}: expected {expected}"), expected)
+}
+
 /// Parses [`NAME_PATTERN`].
 pub(crate) fn name_pattern(value: &str) -> Result<Pattern, InvalidValue> {
-    let invalid = |error| InvalidValue::new(NAME_PATTERN, value, format!("a regular expression, but {error}"));
+    let invalid = |error| unexpected(NAME_PATTERN, value, format!("a regular expression, but {error}"));
     Pattern::new(value).map_err(invalid)
 }
 
@@ -42,7 +46,7 @@ pub(crate) fn name_pattern(value: &str) -> Result<Pattern, InvalidValue> {
 pub(crate) fn config_rules(value: &str) -> Result<Vec<ConfigRule<'_>>, InvalidValue> {
     let invalid = |why: String| {
         let expected = "a list such as retention.ms=3600000..604800000,cleanup.policy=delete|compact";
-        InvalidValue::new(CONFIGS, value, format!("{expected}, but {why}"))
+        unexpected(CONFIGS, value, format!("{expected}, but {why}"))
     };
     let mut rules: Vec<ConfigRule<'_>> = Vec::new();
     for text in words_of(value) {
@@ -195,7 +199,7 @@ mod tests {
             (CONFIGS, "leader.replication.throttled.replicas=*", "cannot be restricted"),
         ] {
             let message = validate(key, value).unwrap_err().message;
-            assert!(message.contains(key) && message.contains(expected), "{message}");
+            assert!(message.contains(&format!("{key}: expected a ")) && message.contains(expected), "{message}");
         }
     }
 }

@@ -101,6 +101,26 @@ fn an_alteration_is_checked_only_where_it_changes_an_effective_value() {
 }
 
 #[test]
+fn a_broker_default_cannot_cease_to_comply() {
+    let mut plan = cluster(&[(MIN_ISR, "2"), (CONFIGS, "retention.ms=..9")]);
+    for (key, value, expected) in [
+        ("log.retention.ms", "20", None),
+        ("log.retention.ms", "9", None),
+        ("log.retention.ms", "-1", Some(CONFIGS)),
+        ("min.insync.replicas", "2", None),
+        ("min.insync.replicas", "1", Some(MIN_ISR)),
+    ] {
+        assert_eq!(verdict(set_default(&mut plan, key, value)), expected, "{key}={value}");
+    }
+    for (target, how) in [
+        (ConfigResource::AllBrokers, step(Operation::Delete, "log.retention.ms", "")),
+        (ConfigResource::Broker(1), step(Operation::Set, "log.retention.ms", "10")),
+    ] {
+        assert_eq!(verdict(plan.alter_configs(&target, &how)), Some(CONFIGS), "{target:?}");
+    }
+}
+
+#[test]
 fn partitions_can_be_added_up_to_the_maximum_whatever_the_other_rules() {
     let mut plan = cluster(&[(MAX_PARTITIONS, "5"), (MIN_FACTOR, "3"), (NAME_PATTERN, "x")]);
     assert_eq!(verdict(plan.create_partitions("old", 5, None)), None);
@@ -170,7 +190,10 @@ fn a_dedicated_controller_does_not_guess_the_brokers_defaults() {
     let how = step(Operation::Delete, "retention.ms", "");
     assert_eq!(verdict(plan.alter_configs(&ConfigResource::Topic("own".to_owned()), &how)), Some(CONFIGS));
 
+    assert_eq!(verdict(set_default(&mut plan, "log.retention.ms", "-1")), Some(CONFIGS));
     set_default(&mut plan, "log.retention.ms", "1000").unwrap();
+    let how = step(Operation::Delete, "log.retention.ms", "");
+    assert_eq!(verdict(plan.alter_configs(&ConfigResource::AllBrokers, &how)), Some(CONFIGS));
     assert_eq!(create(&mut plan, "inherits", counted(1, 1), &[]), None);
 }
 

@@ -106,6 +106,7 @@ impl Plan {
         if kind == ResourceType::Group {
             self.check_policy_for_group(&before, &after)?;
         }
+        self.check_policy_for_defaults(target, &before, &after)?;
         let job = self.image.job();
         self.push_configs(kind, &name, &before, &after);
         if let Some(id) = self.image.topic(&name).map(|topic| topic.id).filter(|_| starts_tiering) {

@@ -3,9 +3,9 @@
 //! Only what a request changes is checked, so a topic that predates a rule stays alterable in other respects. Restores,
 //! follower regions and the balancer's moves do not come through here.
 
-use super::{Plan, Rejection};
+use super::{ConfigResource, Plan, Rejection};
 use crate::config::topic_policy::{self as policy, CONFIGS, MAX_PARTITIONS, MIN_FACTOR, MIN_ISR, NAME_PATTERN};
-use crate::config::{InvalidValue, Source, Values, group, topic};
+use crate::config::{InvalidValue, Layers, Source, Values, group, topic};
 use crate::metadata::{INTERNAL_TOPICS, PartitionImage, schemas};
 use crate::pattern::Pattern;
 use protocol::ErrorCode;
@@ -152,6 +152,52 @@ impl Plan {
             }
             if let Some(value) = changed_value(rule.key).filter(|value| !rule.allows(value)) {
                 return Err(violation(CONFIGS, format!("[{}]", rule.text), outcome(rule.key.name, &value)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a change of the brokers' settings: a value that topics inherit must not cease to comply.
+    pub(super) fn check_policy_for_defaults(
+        &self,
+        target: &ConfigResource,
+        before: &Values,
+        after: &Values,
+    ) -> Result<(), Rejection> {
+        let (none, own) = (Values::new(), self.image.layers());
+        let [old, new] = match target {
+            _ if self.image.region_role().is_read_only() || self.image.is_restoring() => return Ok(()),
+            ConfigResource::AllBrokers => [before, after].map(|cluster| Layers { broker: &none, cluster, ..own }),
+            ConfigResource::Broker(_) => [before, after].map(|broker| Layers { broker, ..own }),
+            ConfigResource::Topic(_) | ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => return Ok(()),
+        };
+        let is_dedicated = self.image.settings().cluster.as_ref().is_some_and(|cluster| !cluster.is_broker);
+        let breach = |key: &topic::TopicKey, allows: &dyn Fn(&str) -> bool| {
+            // `None` is a value in the brokers' files, which a dedicated controller does not know.
+            let [was, is] = [old, new].map(|layers| {
+                let is_dynamic = matches!(layers.topic_value(key, &none).1, Source::DynamicBroker | Source::DynamicDefault);
+                (is_dynamic || !is_dedicated).then(|| policy::effective_value(layers, key, &none))
+            });
+            if was == is || !was.as_deref().is_none_or(allows) || is.as_deref().is_some_and(allows) {
+                return None;
+            }
+            Some(match is {
+                Some(value) => format!("topics would inherit {}={value}", key.name),
+                None => format!("topics would inherit {} from the brokers' files, which the controller cannot check", key.name),
+            })
+        };
+
+        // The same request may change the rules. An invalid rule is skipped, so that it does not block unrelated settings.
+        let setting = |key: &str| new.cluster.get(key).or_else(|| new.statics.get(key)).map_or("", |value| value.trim());
+        if let Ok(min) = setting(MIN_ISR).parse::<usize>()
+            && let Some(key) = topic::find(super::features::MIN_ISR)
+            && let Some(why) = breach(key, &|value: &str| value.parse::<usize>().is_ok_and(|number| number >= min))
+        {
+            return Err(violation(MIN_ISR, min, why));
+        }
+        for rule in policy::config_rules(setting(CONFIGS)).unwrap_or_default() {
+            if let Some(why) = breach(rule.key, &|value: &str| rule.allows(value)) {
+                return Err(violation(CONFIGS, format!("[{}]", rule.text), why));
             }
         }
         Ok(())

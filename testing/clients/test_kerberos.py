@@ -129,7 +129,7 @@ def test_rules_give_the_principal_of_acls(realm):
         listed = wait_for(lambda: "mine" in (it := topics(node.clear, realm.client("App/host"))) and it)
         assert "secret" not in listed
         assert "invalid credentials with SASL mechanism GSSAPI" in topics(node.clear, realm.client("guest/host"), code=4)
-        node.says(f"sasl.kerberos.principal.to.local.rules gives guest/host@{REALM} no user name: no rule applies")
+        node.says(f"sasl.kerberos.principal.to.local.rules gives guest/host@{REALM} no user name: no rule applies; add DEFAULT")
 
 
 def test_a_start_names_what_is_missing(realm, monkeypatch):
@@ -138,7 +138,7 @@ def test_a_start_names_what_is_missing(realm, monkeypatch):
 
     assert "cannot read the keytab /no/such/keytab: No such file" in refusal({ENTRY: realm.jaas("kafka/localhost", "/no/such/keytab")})
     assert f"has no usable key for kafka/elsewhere@{REALM}" in refusal({ENTRY: realm.jaas("kafka/elsewhere")})
-    assert f"needs a keytab in {ENTRY}" in refusal({ENTRY: ""})
+    assert f"needs a keytab in {ENTRY}; or set another mechanism" in refusal({ENTRY: ""})
     assert "rule 2: expected DEFAULT or" in refusal({"sasl.kerberos.principal.to.local.rules": "DEFAULT,RULE:x"})
 
     assert "needs a principal's name instead of *" in refusal({ENTRY: realm.jaas("kafka/localhost").replace(SERVICE, "*")})
@@ -187,7 +187,8 @@ def test_a_failed_login_names_its_cause(realm):
         node.says("clock skew")
 
         realm.keytab("kafka").unlink()
-        assert "instead of accepting the Kerberos ticket" in topics(node.clear, realm.client(), code=3)
+        said = topics(node.clear, realm.client(), code=3)
+        assert "instead of accepting the Kerberos ticket" in said and "run kinit again" in said
         node.says(f"cannot read the keytab {realm.keytab('kafka')}")
 
 
@@ -287,7 +288,8 @@ def test_a_command_does_not_wait_for_a_kdc_that_hangs(realm):
     with single(realm) as cluster:
         port = cluster.start()[1].clear
         with realm.hanging():
-            assert "the KDC is unavailable: it has issued no Kerberos ticket within" in topics(port, realm.client(), code=3)
+            said = topics(port, realm.client(), code=3)
+            assert "the KDC is unavailable: it has issued no Kerberos ticket within" in said and "is the KDC running" in said
 
 
 def test_the_service_is_in_the_realm_of_its_host(realm, monkeypatch):

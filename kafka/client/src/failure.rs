@@ -136,6 +136,9 @@ impl From<Error> for Failure {
         {
             return failure.hint(why);
         }
+        if let Some(hint) = kerberos_hint(&error) {
+            return failure.hint(hint);
+        }
         match error {
             Error::Unreachable(Unreachable { attempts, .. }) if attempts.iter().any(|(_, cause)| matches!(cause, crate::Cause::Security(_))) => {
                 failure.hint("see security.protocol, ssl.* and sasl.* in the --command-config file, and the broker's log")
@@ -189,6 +192,19 @@ impl From<io::Error> for Failure {
             return Failure::new(Exit::Done, "");
         }
         Failure::failed(format!("standard output: {error}"))
+    }
+}
+
+/// A Kerberos login that may succeed later is reported as an I/O error, although the broker was reached.
+fn kerberos_hint(error: &Error) -> Option<&'static str> {
+    let Error::Unreachable(Unreachable { attempts, .. }) = error else { return None };
+    let mentions = |text: &str| attempts.iter().any(|(_, cause)| cause.to_string().contains(text));
+    if mentions("the KDC is unavailable") {
+        Some("is the KDC running, and does krb5.conf have its address?")
+    } else if mentions("instead of accepting the Kerberos ticket") {
+        Some("if the broker's key has changed, run kinit again")
+    } else {
+        None
     }
 }
 

@@ -60,7 +60,7 @@ impl ClusterMember {
             let meanwhile = if is_ready {
                 "Partitions keep their leaders, and metadata cannot be changed"
             } else {
-                "This node waits. Another possible cause is a second node with the same node.id"
+                "This node waits. If it has logged a failed login, fix that first. Another possible cause is a second node with the same node.id"
             };
             let mut hints = voter_directories_hint(self.replica.quorum.voters());
             if health.is_slow {

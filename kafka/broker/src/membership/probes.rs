@@ -91,7 +91,7 @@ impl ClusterMember {
             let direction = if health.unreachable.is_empty() { "from" } else { "to" };
             tracing::error!(
                 "connections {direction} the other brokers fail, so this broker gives up its leaderships and gets no new partitions. \
-                 Check firewalls, and the inter-broker listener in advertised.listeners"
+                 Check the brokers' logs for failed logins, then firewalls and the inter-broker listener in advertised.listeners"
             );
         }
 

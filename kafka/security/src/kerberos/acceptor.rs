@@ -108,7 +108,8 @@ impl AcceptorConfig {
     fn default_realm(&self) -> Result<String, String> {
         match library::load()?.default_realm() {
             None if self.rules.has_default() => {
-                Err(format!("the rule DEFAULT of {RULES} needs default_realm in {}", entry::config_file()))
+                let file = entry::config_file();
+                Err(format!("the rule DEFAULT of {RULES} needs default_realm in {file}{}", entry::missing_config_hint(&file)))
             }
             realm => Ok(realm.unwrap_or_default()),
         }

@@ -80,6 +80,14 @@ pub(super) fn config_file() -> String {
     std::env::var("KRB5_CONFIG").unwrap_or_else(|_| "/etc/krb5.conf".to_owned())
 }
 
+/// The end of an error message if none of the colon-separated `files` exists, which the library does not report.
+pub(super) fn missing_config_hint(files: &str) -> String {
+    if files.split(':').any(|file| std::path::Path::new(file).exists()) {
+        return String::new();
+    }
+    format!("; {files} does not exist: create it, or set KRB5_CONFIG to your krb5.conf")
+}
+
 /// What an entry with a keytab looks like.
 pub(super) fn expected() -> String {
     format!("expected {KERBEROS} required useKeyTab=true keyTab=\"FILE\" principal=\"NAME@REALM\";")

@@ -378,13 +378,19 @@ fn explained(error: &Error) -> String {
     match error.protocol_code() {
         _ if error.is_kdc_unavailable() => format!("{KDC_UNAVAILABLE}: {error}"),
         Some(CLOCK_SKEW) => format!("{error}; synchronize the clocks of this machine and the KDC"),
-        _ => error.to_string(),
+        _ => format!("{error}{}", entry::missing_config_hint(&entry::config_file())),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_krb5_conf_is_named() {
+        assert!(entry::missing_config_hint("/no/such/file").contains("/no/such/file does not exist"));
+        assert_eq!(entry::missing_config_hint("/no/such/file:/"), "");
+    }
 
     #[test]
     fn a_kinit_that_hangs_is_killed() {

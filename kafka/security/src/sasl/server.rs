@@ -140,7 +140,12 @@ impl Offer {
             Mechanism::named(name).is_some() || has_kerberos && name.eq_ignore_ascii_case(kerberos::MECHANISM)
         };
         if offers.is_empty() && !has_kerberos {
-            return Err(keys.error(MECHANISMS, format!("a listener with SASL needs one, such as SCRAM-SHA-512: {why}")));
+            let why = if lacks_keytab {
+                format!("{why}; or set another mechanism, such as SCRAM-SHA-512")
+            } else {
+                format!("a listener with SASL needs one, such as SCRAM-SHA-512: {why}")
+            };
+            return Err(keys.error(MECHANISMS, why));
         } else if !asked.iter().all(is_offered) {
             warnings.push(keys.error(MECHANISMS, format!("some are ignored: {why}")));
         }

@@ -71,6 +71,9 @@ impl Rules {
                 return Ok(user);
             }
         }
+        if !self.has_default() && realm == default_realm {
+            return Err("no rule applies; add DEFAULT to accept every principal of the default realm".to_owned());
+        }
         Err(format!("no rule applies, and DEFAULT covers only the default_realm of krb5.conf, `{default_realm}`"))
     }
 }

@@ -203,6 +203,10 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
     assert Browser(node).log_in(token=provider.token(groups=[7])) == 403
     assert Api(url, authorization=f"Bearer {provider.token()}").call("GET", "/subjects")[0] == 401
 
+    file = servers.write_properties(tmp_path / "client", {"bearer.auth.token": provider.token()})
+    said = ours("schemas", "list", "--registry-url", url, "--command-config", file, code=4).err
+    assert "the token lacks the claim" in said and "bearer.auth.token=TOKEN" not in said
+
 
 @pytest.mark.parametrize("first, second, member_status", [
     ({"ssl.client.auth": "required"}, {}, 401),

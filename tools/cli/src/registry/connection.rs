@@ -56,6 +56,8 @@ pub(crate) struct Registry {
     pub(super) is_default: bool,
     /// The broker's client has SASL credentials, which the user may expect to apply here too.
     pub(super) has_sasl: bool,
+    /// The properties have a bearer token.
+    pub(super) has_token: bool,
 }
 
 impl RegistryArgs {
@@ -101,7 +103,7 @@ impl Registry {
         let client = client.map_err(|error| Failure::usage(error.to_string()))?;
         let client =
             client.with_guard(move || Progress::begin(progress_mode, "waiting for the schema registry to respond"));
-        Ok(Registry { client, is_default: url.is_none(), has_sasl: false })
+        Ok(Registry { client, is_default: url.is_none(), has_sasl: false, has_token: properties.contains_key("bearer.auth.token") })
     }
 
     /// Runs calls of the client, and explains their error.
@@ -140,7 +142,7 @@ impl Registry {
             failure =
                 failure.hint("`ringlog schemas list` shows the subjects; a topic's are TOPIC-value and TOPIC-key");
         }
-        if matches!(error, Error::Rejected { status: 401, .. }) {
+        if matches!(error, Error::Rejected { status: 401, .. }) && !self.has_token {
             if self.has_sasl {
                 failure = failure.hint("the SASL credentials are for the brokers, and are not sent to a registry");
             }

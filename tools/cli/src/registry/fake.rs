@@ -29,7 +29,7 @@ impl Fake {
     }
 
     pub(crate) fn registry(&self) -> Registry {
-        Registry { client: Client::new(self.clone()), is_default: true, has_sasl: true }
+        Registry { client: Client::new(self.clone()), is_default: true, has_sasl: true, has_token: false }
     }
 
     /// The requests other than GET so far.

@@ -251,7 +251,8 @@ impl<'a> Access<'a> {
 pub(crate) fn warn_of_ignored_denials(old: &MetadataImage, new: &MetadataImage) {
     let settings = new.settings();
     let is_first = new.clients().acls.has_group_denials() && !old.clients().acls.has_group_denials();
-    if !is_first || settings.security.authorizer.is_none() || settings.cluster.as_ref().is_some_and(|it| !it.is_broker) {
+    if !is_first || settings.security.authorizer.is_none() || settings.cluster.as_ref().is_some_and(|it| !it.is_broker)
+    {
         return;
     }
     let ignores_groups = |check: &Check| matches!(check, Check::Bearer(it) if !it.reads_groups());

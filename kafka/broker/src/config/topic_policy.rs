@@ -33,7 +33,12 @@ pub(super) fn validate(name: &str, value: &str) -> Result<(), InvalidValue> {
 }
 
 fn unexpected(key: &str, value: &str, expected: String) -> InvalidValue {
-    InvalidValue::saying(key, value, format!("Invalid value {value} for configuration {key}: expected {expected}"), expected)
+    InvalidValue::saying(
+        key,
+        value,
+        format!("Invalid value {value} for configuration {key}: expected {expected}"),
+        expected,
+    )
 }
 
 /// Parses [`NAME_PATTERN`].

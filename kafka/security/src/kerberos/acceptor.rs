@@ -109,7 +109,10 @@ impl AcceptorConfig {
         match library::load()?.default_realm() {
             None if self.rules.has_default() => {
                 let file = entry::config_file();
-                Err(format!("the rule DEFAULT of {RULES} needs default_realm in {file}{}", entry::missing_config_hint(&file)))
+                Err(format!(
+                    "the rule DEFAULT of {RULES} needs default_realm in {file}{}",
+                    entry::missing_config_hint(&file)
+                ))
             }
             realm => Ok(realm.unwrap_or_default()),
         }

@@ -50,8 +50,10 @@ impl GroupsClaim {
             None if is_distributed(claims, &self.name) => {
                 Err("its groups are a distributed claim; have the provider put fewer groups into the token")
             }
-            None if self.is_required => Err("the token lacks the claim that sasl.oauthbearer.groups.claim.name names; if the provider \
-                 omits only an empty one, set sasl.oauthbearer.groups.claim.required=false"),
+            None if self.is_required => {
+                Err("the token lacks the claim that sasl.oauthbearer.groups.claim.name names; if the provider \
+                 omits only an empty one, set sasl.oauthbearer.groups.claim.required=false")
+            }
             None => Ok(Groups::default()),
         }
     }

@@ -103,7 +103,12 @@ impl Registry {
         let client = client.map_err(|error| Failure::usage(error.to_string()))?;
         let client =
             client.with_guard(move || Progress::begin(progress_mode, "waiting for the schema registry to respond"));
-        Ok(Registry { client, is_default: url.is_none(), has_sasl: false, has_token: properties.contains_key("bearer.auth.token") })
+        Ok(Registry {
+            client,
+            is_default: url.is_none(),
+            has_sasl: false,
+            has_token: properties.contains_key("bearer.auth.token"),
+        })
     }
 
     /// Runs calls of the client, and explains their error.

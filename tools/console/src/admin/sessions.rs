@@ -208,7 +208,9 @@ impl Sessions {
             logins.by_certificate(request).map_err(refused)?
         } else if !token.is_empty() && methods.contains(&"token") {
             logins.by_token(token.trim()).map_err(|rejection| match rejection {
-                Rejection::Invalid(why) => refuse(&format!("a token: {why}"), "invalid or expired token; the broker's log says why".to_owned()),
+                Rejection::Invalid(why) => {
+                    refuse(&format!("a token: {why}"), "invalid or expired token; the broker's log says why".to_owned())
+                }
                 Rejection::NotLoaded(why) => Failure::new(Exit::Unreachable, format!("{why}; try again")),
             })?
         } else {

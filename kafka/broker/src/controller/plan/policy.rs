@@ -175,7 +175,8 @@ impl Plan {
         let breach = |key: &topic::TopicKey, allows: &dyn Fn(&str) -> bool| {
             // `None` is a value in the brokers' files, which a dedicated controller does not know.
             let [was, is] = [old, new].map(|layers| {
-                let is_dynamic = matches!(layers.topic_value(key, &none).1, Source::DynamicBroker | Source::DynamicDefault);
+                let is_dynamic =
+                    matches!(layers.topic_value(key, &none).1, Source::DynamicBroker | Source::DynamicDefault);
                 (is_dynamic || !is_dedicated).then(|| policy::effective_value(layers, key, &none))
             });
             if was == is || !was.as_deref().is_none_or(allows) || is.as_deref().is_some_and(allows) {
@@ -183,12 +184,16 @@ impl Plan {
             }
             Some(match is {
                 Some(value) => format!("topics would inherit {}={value}", key.name),
-                None => format!("topics would inherit {} from the brokers' files, which the controller cannot check", key.name),
+                None => format!(
+                    "topics would inherit {} from the brokers' files, which the controller cannot check",
+                    key.name
+                ),
             })
         };
 
         // The same request may change the rules. An invalid rule is skipped, so that it does not block unrelated settings.
-        let setting = |key: &str| new.cluster.get(key).or_else(|| new.statics.get(key)).map_or("", |value| value.trim());
+        let setting =
+            |key: &str| new.cluster.get(key).or_else(|| new.statics.get(key)).map_or("", |value| value.trim());
         if let Ok(min) = setting(MIN_ISR).parse::<usize>()
             && let Some(key) = topic::find(super::features::MIN_ISR)
             && let Some(why) = breach(key, &|value: &str| value.parse::<usize>().is_ok_and(|number| number >= min))

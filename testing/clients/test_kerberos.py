@@ -141,7 +141,9 @@ def test_a_start_names_what_is_missing(realm, monkeypatch):
     assert f"needs a keytab in {ENTRY}; or set another mechanism" in refusal({ENTRY: ""})
     assert "rule 2: expected DEFAULT or" in refusal({"sasl.kerberos.principal.to.local.rules": "DEFAULT,RULE:x"})
 
-    assert "needs a principal's name instead of *" in refusal({ENTRY: realm.jaas("kafka/localhost").replace(SERVICE, "*")})
+    # Only a node that has peers logs in. A single one may accept tickets for any principal.
+    member = three(realm, {ENTRY: realm.jaas("kafka/localhost").replace(SERVICE, "*")})[1]
+    assert "needs a principal's name instead of *" in ours("start", member.file, code=1).err
 
     other = realm.folder / "other.conf"
     with monkeypatch.context() as patch:

@@ -15,13 +15,15 @@ def test_a_paused_node_logs_its_pause_once_and_does_not_blame_the_network(tmp_pa
         cluster.create("t", 30)
         cluster.await_isr("t", 3)
         # Both have two shards.
-        node = cluster[3 if cluster.active_controller().id == 1 else 1]
-        before = len(node.said())
+        controller = cluster.active_controller()
+        node = cluster[3 if controller.id == 1 else 1]
+        before, controller_before = len(node.said()), len(controller.said())
 
         node.process.send_signal(signal.SIGSTOP)
         time.sleep(10)
         node.process.send_signal(signal.SIGCONT)
-        wait_for(lambda: f"broker {node.id} is unfenced" in node.said()[before:])
+        # The node itself may apply its fencing and unfencing at once, and log neither.
+        wait_for(lambda: f"broker {node.id} is unfenced" in controller.said()[controller_before:])
         cluster.await_isr("t", 3)
 
         said = node.said()[before:]

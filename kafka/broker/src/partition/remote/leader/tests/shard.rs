@@ -485,11 +485,12 @@ fn a_leader_that_has_missed_a_deletion_takes_its_log_start_offset_from_the_manif
 
     let mut shard = Shard::new(old.bucket.clone(), 0);
     shard.is_bucket_down = true;
-    shard.write_segments(3);
+    shard.write_segments(2);
+    shard.append(&records(shard.now.wall_ms, &["active"]));
     shard.is_bucket_down = false;
     shard.apply(&[record::partition(KEY.topic, 0, vec![1], 2)]);
     shard.advance(3_600_000);
-    assert_eq!((shard.log_start(), shard.extents()), (4, vec![4]));
+    assert_eq!((shard.log_start(), shard.extents()), (4, vec![]));
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(crate) fn start(config: &Config) -> io::Result<Option<Arc<Workers>>> {
     let mut served = config.listeners.iter().filter_map(|it| config.security.listeners.get(&it.name));
     let has_other_login = served.any(|it| !it.offers.is_empty() || it.certificates != Certificates::None);
     if has_registry && !listeners.is_empty() && !has_other_login {
-        tracing::warn!("nobody can log in to the schema registry, which has no Kerberos; add SCRAM to a listener");
+        tracing::warn!("no client can log in to the schema registry, which has no Kerberos; add SCRAM to a listener");
     }
     Ok(Some(Arc::new(Workers::start(listeners, &config.data_dirs)?)))
 }

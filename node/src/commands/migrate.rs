@@ -70,7 +70,7 @@ fn load(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
     Ok(Box::new(configured(file, options)?))
 }
 
-/// As [`load`], but also fails for what only a start would notice, so that Kafka is not stopped in vain.
+/// As [`load`], but also runs the startup checks, so that they fail before Kafka is stopped.
 fn load_to_start(file: &Path, options: &[OsString]) -> Result<Box<dyn Server>, Failure> {
     let node = configured(file, options)?;
     // Root can read every keytab, and Ringlog will run as the owner of the log directories.

@@ -65,7 +65,7 @@ pub(super) fn reads_groups(inventory: &Inventory) -> bool {
     names.any(|name| name.ends_with("sasl.oauthbearer.groups.claim.name"))
 }
 
-/// Kafka keeps the ACLs of groups but matches nobody with them, so members would gain what these groups are denied.
+/// Kafka stores the ACLs of groups but ignores them, so members would gain what these groups are denied.
 pub(super) fn group_denial_blocker(denied_groups: impl IntoIterator<Item = String>) -> Option<Failure> {
     list_names(denied_groups).map(|groups| {
         Failure::failed(format!("Kafka would ignore the DENY ACLs of these groups: {groups}"))

@@ -47,6 +47,7 @@ def pytest_configure(config):
     servers.Ringlog.transport = config.getoption("--transport")
     clusters.Cluster.links = config.getoption("--links")
     tiers.apply_defaults(config)
+    needs.is_quick_tier = config.getoption("--tier") == "quick"
 
 
 def pytest_terminal_summary(terminalreporter, exitstatus, config):

@@ -56,6 +56,9 @@ INSTALLED = {
        for version in ("1.45.2", "1.63.0")},
 }
 
+#: Set by conftest.py. The quick tier has only what install.sh installs without options.
+is_quick_tier = False
+
 
 def program(name: str) -> str:
     """The path of a program."""
@@ -67,6 +70,8 @@ def program(name: str) -> str:
 
 def installed(name: str) -> pathlib.Path:
     """The path of something in the cache."""
+    # Also where the cache has it, since CI's does not.
+    assert not (is_quick_tier and "install.sh --" in INSTALLED.get(name, "")), f"mark this test `full`: it needs {INSTALLED[name]}"
     if not (CACHE / name).exists():
         pytest.skip(f"needs {INSTALLED[name]}")
     return CACHE / name

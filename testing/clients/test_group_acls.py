@@ -121,7 +121,8 @@ def test_a_token_with_too_many_groups_is_refused(stack, tmp_path):
     company.broker.says("more than 256 groups")
 
 
-@pytest.mark.parametrize("kind", [Released, pytest.param(KafkaNode, marks=[pytest.mark.full, pytest.mark.with_kafka])])
+@pytest.mark.full
+@pytest.mark.parametrize("kind", [Released, pytest.param(KafkaNode, marks=pytest.mark.with_kafka)])
 def test_a_controller_that_ignores_groups_cannot_bypass_a_deny(stack, tmp_path, kind):
     company = Company(stack, tmp_path, kind(tmp_path, 9, "controller"))
     company.acl("allow", "alice", "create", "--topic", "own-", "--prefixed")

@@ -191,6 +191,10 @@ impl Node {
         self.process.iter().flat_map(Process::brokers).any(|broker| broker.missing_start(&key).is_some())
     }
 
+    pub(crate) fn is_compacting(&self) -> bool {
+        self.process.iter().flat_map(Process::brokers).any(|broker| broker.store().logs.is_compacting())
+    }
+
     pub(crate) fn has_loaded_group(&self, group: &str) -> bool {
         self.process.iter().flat_map(Process::brokers).any(|broker| broker.has_loaded_group(group))
     }

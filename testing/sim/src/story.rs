@@ -25,8 +25,11 @@ use std::rc::Rc;
 const RESTART_MS: u64 = 5_000;
 /// The most turns that a node may take in a second without clients.
 const IDLE_TURNS_MAX: u64 = 1_500;
-/// A node that is busy for this many consecutive seconds without clients is spinning.
+/// A node that is busy for this many seconds without clients and without a compaction is spinning.
 const BUSY_SECONDS_MAX: u32 = 3;
+/// Compactions that keep a node busy for longer never end. Each of a run's thousands of tiny segments takes about 30
+/// turns.
+const COMPACTING_SECONDS_MAX: u32 = 180;
 /// The turns that each end of a QUIC link to a controller adds. A ping takes a timer, a send and a response, and both
 /// ends ping.
 const PING_TURNS: u64 = 6 * 1_000 / transport_quic::CONTROLLER_PING_MS;
@@ -372,31 +375,42 @@ async fn finish(me: &mut Actor) -> Checked {
         tiering::audit(me).await?;
     }
     admin::audit(me).await?;
+    await_idle(me).await
+}
 
-    // A replica that was copied last may still be compacting.
-    for _ in 1..BUSY_SECONDS_MAX {
-        if check_idle(me).await.is_ok() {
+/// Waits for a second in which all nodes are idle. The cleaner may have a backlog of the whole run, because every
+/// restart discards its pass.
+async fn await_idle(me: &Actor) -> Checked {
+    let (mut busy_seconds, mut compacting_seconds) = (0, 0);
+    loop {
+        let before: Vec<_> = me.scene.nodes.borrow().iter().map(|node| (node.turns, node.is_compacting())).collect();
+        me.sleep(1_000).await;
+
+        let (nodes, turns_max) = (me.scene.nodes.borrow(), idle_turns_max(&me.scene));
+        let activity = |(node, (turns, was_compacting)): (&Node, (u64, bool))| {
+            (node.id, node.turns - turns, was_compacting || node.is_compacting())
+        };
+        let busy: Vec<_> = nodes.iter().zip(before).map(activity).filter(|(_, turns, _)| *turns >= turns_max).collect();
+        if let Some((id, turns, _)) = busy.iter().find(|(_, _, is_compacting)| !is_compacting) {
+            busy_seconds += 1;
+            ensure!(busy_seconds < BUSY_SECONDS_MAX, "spinning: node {id} takes {turns} turns in an idle second");
+        } else if let Some((id, turns, _)) = busy.first() {
+            compacting_seconds += 1;
+            ensure!(
+                compacting_seconds < COMPACTING_SECONDS_MAX,
+                "spinning: node {id} still compacts after {compacting_seconds} s, with {turns} turns per second"
+            );
+        } else {
             return Ok(());
         }
     }
-    check_idle(me).await
 }
 
-async fn check_idle(me: &Actor) -> Checked {
-    let before: Vec<u64> = me.scene.nodes.borrow().iter().map(|node| node.turns).collect();
-    me.sleep(1_000).await;
+/// A node that takes this many turns in a second without clients is busy.
+fn idle_turns_max(scene: &Scene) -> u64 {
+    let (plan, node_count) = (&scene.plan, scene.nodes.borrow().len() as u64);
     // The quorum leader has a link from every node, including itself, and one to every voter.
-    let link_ends = if me.scene.plan.links == Links::Tcp { 0 } else { 2 * before.len() as u64 };
-    let point_count =
-        if me.scene.plan.has(Feature::Backup) { 1_000_u64.div_ceil(me.scene.plan.backup_interval_ms()) } else { 0 };
-    let turns_max = IDLE_TURNS_MAX + link_ends * PING_TURNS + point_count * POINT_TURNS_PER_NODE * before.len() as u64;
-    for (node, before) in me.scene.nodes.borrow().iter().zip(before) {
-        ensure!(
-            node.turns - before < turns_max,
-            "spinning: node {} takes {} turns in an idle second",
-            node.id,
-            node.turns - before
-        );
-    }
-    Ok(())
+    let link_ends = if plan.links == Links::Tcp { 0 } else { 2 * node_count };
+    let point_count = if plan.has(Feature::Backup) { 1_000_u64.div_ceil(plan.backup_interval_ms()) } else { 0 };
+    IDLE_TURNS_MAX + link_ends * PING_TURNS + point_count * POINT_TURNS_PER_NODE * node_count
 }

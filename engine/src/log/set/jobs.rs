@@ -22,6 +22,12 @@ impl LogSet {
         }
     }
 
+    /// Whether a compaction pass is running over any of the logs.
+    #[doc(hidden)]
+    pub fn is_compacting(&self) -> bool {
+        self.jobs.cleaner.is_running()
+    }
+
     /// The log's first dirty offset. It rises when a pass has durably compacted everything below it.
     pub fn first_dirty_offset(&self, id: LogId) -> i64 {
         self.logs.get(id).map_or(0, |log| log.cleaner_checkpoint.first_dirty)

@@ -44,6 +44,14 @@ fn a_dozen_seeds_violate_no_invariant() {
     assert!(marks::reached().contains(&"quorum: a single node trimmed its metadata log"));
 }
 
+/// Kills discard most compaction passes of this seed, so the cleaner is busy long after the last client.
+#[test]
+#[ignore = "full tier: a long run"]
+fn a_compaction_backlog_is_not_mistaken_for_spinning() {
+    let features = [Feature::Idempotent, Feature::Consumers, Feature::Compaction, Feature::Kill].into();
+    simulate(&Plan { features, seconds: 30, ..Plan::of_one_node(64) }, &mut |_| ()).expect("no finding");
+}
+
 #[test]
 fn a_run_without_faults_does_work() {
     let mut plan = brief(3);

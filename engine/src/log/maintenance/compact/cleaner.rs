@@ -117,6 +117,10 @@ impl Cleaner {
         self.poll_at.filter(|_| self.running.is_none())
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
     pub(crate) fn is_cleaning(&self, id: LogId) -> bool {
         self.running.as_ref().is_some_and(|pass| pass.id == id)
     }

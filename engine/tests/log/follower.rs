@@ -2,7 +2,7 @@
 //! truncation. If this breaks, recovery could drop acknowledged batches after a gap, give one the wrong offset, or
 //! restore truncated ones.
 
-use crate::rig::{Rig, UID, limits, on_a_new_log, small, world, write_topic_id};
+use crate::rig::{Rig, UID, limits, on_a_new_log, small, unscrubbed, world, write_topic_id};
 use engine::internal::{AppendError, FollowerAppendError};
 use engine::io::sim::{OpKind, SimWorld};
 use engine::log::{LogConfig, LogId, LogLimits, ReadError};
@@ -337,6 +337,25 @@ fn a_read_from_a_gap_finds_a_batch_that_is_not_written_yet() {
     offer(&mut rig, id, &unwritten).unwrap();
     let slices = rig.fetch(id, 1, 1 << 20).unwrap();
     assert_eq!(Vec::from_iter(slices.iter().map(|slice| slice.to_vec())), [unwritten]);
+}
+
+#[test]
+fn a_read_from_a_gap_does_not_skip_to_a_segment_that_is_written_first() {
+    let world = SimWorld::new(1);
+    write_topic_id(&world, UID);
+    world.write_file("/data/t-0/00000000000000000000.log", &batch((0, 1), 200)).unwrap();
+    world.write_file("/data/t-0/00000000000000000050.log", b"").unwrap();
+    let limits = LogLimits { write_bytes_max: 8 << 10, writes_in_flight_max: 1, journal_bytes: 0, ..unscrubbed() };
+    let (mut rig, id) = Rig::simulated(&world, &small(), limits).with_log("t-0");
+
+    // The first batch takes 64 writes in sequence. The second starts a new segment, and takes one.
+    rig.append(id, 1, 512 << 10).unwrap();
+    assert!(rig.append(id, 1, 200).unwrap().rolled);
+    rig.until("durable", |rig| {
+        let slices = rig.fetch(id, 1, 1 << 20).unwrap();
+        assert_eq!(BatchView::parse(&slices[0]).unwrap().0.base_offset(), 50);
+        rig.set().offsets(id).durable == 52
+    });
 }
 
 #[test]

@@ -223,6 +223,7 @@ const SCRIPTS: &[(Script, &[&str])] = &[
     (scripts::power_cut_in_a_reused_journal, &["engine: reuse a journal without erasing it"]),
     (scripts::power_cuts_before_a_new_segment_has_its_name, &["engine: forget the creations in the journal"]),
     (scripts::kill_when_a_snapshot_is_ahead_of_its_log, &["engine: keep a snapshot above the end"]),
+    (scripts::reads_from_a_gap_while_a_later_segment_is_written_first, &["engine: read from disk after a gap"]),
     (
         scripts::power_cuts_in_recycled_files,
         &["engine: accept a gap in any segment", "engine: write gaps into a recycled file"],

@@ -57,7 +57,7 @@ pub struct ReadPlan {
     /// an empty result for a gap in the offsets, and skip it.
     pub(crate) unreadable: Option<ReadError>,
     /// These batches from the tail cache are returned if `segments` have none. That happens if the fetch offset is in a
-    /// compaction gap, and every later batch is still only in memory.
+    /// compaction gap that reaches up to the cache, whose batches may not be written yet.
     pub(crate) unwritten: Vec<Slice>,
     /// The fetch offset.
     pub(crate) from: i64,

@@ -33,7 +33,7 @@ impl LogSet {
         let rolled = log.roll_for_gap(gap.end, self.wall);
         let info = self.append_checked(id, &summary, bytes);
         let Some(log) = self.logs.get_mut(id) else { unreachable!("the log has just been appended to") };
-        log.record_gap(gap, &info);
+        log.record_gap(&info);
         Ok(AppendInfo { rolled: rolled || info.rolled, ..info })
     }
 }

@@ -11,7 +11,6 @@ use crate::log::write::writer::WriterFile;
 use crate::time::Wall;
 use records::batch::BatchView;
 use records::batch::layout::HEADER_LEN;
-use std::ops::Range;
 
 impl Log {
     /// Appends a validated batch. Returns its location, and the memory that it took.
@@ -110,10 +109,8 @@ impl Log {
         rolls
     }
 
-    /// Records that the batch that was just appended at `info` has skipped the offsets `gap`.
-    pub(crate) fn record_gap(&mut self, gap: Range<i64>, info: &AppendInfo) {
-        self.tail.cover_gap(gap);
-
+    /// Records that the batch that was just appended at `info` has skipped offsets.
+    pub(crate) fn record_gap(&mut self, info: &AppendInfo) {
         // The gaps file, which makes recovery expect gaps, must exist before a segment that starts with one is written.
         if let Some(writer) = self.writers.back_mut().filter(|_| info.position == 0) {
             assert!(

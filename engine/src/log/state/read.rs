@@ -80,7 +80,13 @@ impl Log {
 
     /// The segments that may have the first batch at or after `from`. There are several because compaction leaves gaps.
     fn plan_offset_lookup(&self, from: i64) -> Vec<PlannedSegment> {
-        let segments = self.segments.iter().skip(self.floor_segment(from).unwrap_or(0));
+        // Segments are written concurrently. If a gap leads up to the tail cache, a later file may already have batches
+        // while the first cached one is not written yet, and the read would skip it.
+        let in_memory_from = self.tail.first_offset().unwrap_or(i64::MAX);
+        let on_disk = |segment: &&Segment| {
+            segment.base < in_memory_from || marks::injected_bug!("engine: read from disk after a gap")
+        };
+        let segments = self.segments.iter().skip(self.floor_segment(from).unwrap_or(0)).take_while(on_disk);
         let planned = segments.filter_map(|segment| self.plan_segment(segment, |index| index.start_before(from)));
         planned.take(PLAN_SEGMENTS_MAX).collect()
     }

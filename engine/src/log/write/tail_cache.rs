@@ -186,16 +186,6 @@ impl TailCache {
         Appended { allocated, copied }
     }
 
-    /// Records that the last batch follows a `gap` in the offsets. A fetch from inside the gap must find that batch
-    /// here, because it may not be on disk yet.
-    pub(crate) fn cover_gap(&mut self, gap: Range<i64>) {
-        if let Some(chunk) = self.chunks.back_mut()
-            && !marks::injected_bug!("engine: read from disk after a gap")
-        {
-            chunk.base_offset = chunk.base_offset.min(gap.start);
-        }
-    }
-
     /// Leases `len` bytes at `position` of `segment`, where the log ends at `end_offset`. Also returns the bytes of
     /// newly allocated memory. Returns `None` while another lease is out, and for some appends after one was revoked.
     pub(crate) fn lease(

@@ -1,5 +1,5 @@
-//! Crashes of one log that need a combination of limits and steps which seeds seldom draw. The model checks each
-//! recovery.
+//! Crashes and reads of one log that need a combination of limits and steps which seeds seldom draw. The model checks
+//! each recovery and each read.
 
 use super::{Role, Run};
 use crate::checks::Checked;
@@ -92,6 +92,22 @@ pub(crate) fn power_cuts_in_recycled_files() -> Checked {
             (0..=round % 2).try_for_each(|_| run.turn())?;
             run.crash(true)?;
         }
+    }
+    Ok(())
+}
+
+pub(crate) fn reads_from_a_gap_while_a_later_segment_is_written_first() -> Checked {
+    let limits =
+        LogLimits { write_bytes_max: 8 << 10, writes_in_flight_max: 1, journal_bytes: 0, ..LogLimits::default() };
+    let mut run = start(1, limits, LogConfig::default())?;
+
+    // The first batch takes over 60 writes in sequence. The second's gap starts a new segment, which takes one.
+    let id = run.ids[NAME];
+    run.append_as_follower(NAME, id, |next, _| next.of_decoys(5, 1_000, 0))?;
+    run.append_as_follower(NAME, id, |next, _| next.of_decoys(1_000, 0, 0))?;
+    while run.logs[NAME].durable < run.logs[NAME].end {
+        run.read(NAME, id, 0, 1 << 20)?;
+        run.turn()?;
     }
     Ok(())
 }

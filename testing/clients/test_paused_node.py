@@ -9,7 +9,7 @@ from ours import wait_for
 pytestmark = [pytest.mark.ours, pytest.mark.full]
 
 
-def test_a_paused_node_logs_its_pause_once_and_does_not_blame_the_network(tmp_path):
+def test_a_paused_node_logs_its_pause_once_and_blames_neither_network_nor_controller(tmp_path):
     with Cluster([Node(tmp_path, node_id) for node_id in (1, 2, 3)]) as cluster:
         cluster.start().await_voters()
         cluster.create("t", 30)
@@ -29,3 +29,4 @@ def test_a_paused_node_logs_its_pause_once_and_does_not_blame_the_network(tmp_pa
         said = node.said()[before:]
         assert said.count("this node was unresponsive for") == 1
         assert "can connect to it" not in said
+        assert "no active controller" not in said

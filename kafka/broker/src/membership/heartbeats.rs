@@ -23,9 +23,6 @@ use std::sync::Arc;
 /// The delay before a ControllerRegistration request is sent again, if the registration is not in the metadata yet.
 const CONTROLLER_REGISTRATION_RETRY_MS: u64 = 1_000;
 
-/// The interval between warnings that there is no active controller.
-const WARN_INTERVAL_MS: u64 = 60_000;
-
 impl ClusterMember {
     /// Registers and sends heartbeats. Leaves the quorum once a controlled shutdown is complete.
     pub(crate) fn drive_lifecycle(
@@ -54,9 +51,8 @@ impl ClusterMember {
 
         // If there has been no active controller for a while, warn with every hint that applies.
         if has_caught_up {
-            self.next_no_controller_warning_ms = timer.now_ms + CONTROLLER_WAIT_MS;
-        } else if timer.is_due(self.next_no_controller_warning_ms) {
-            self.next_no_controller_warning_ms = timer.after(WARN_INTERVAL_MS);
+            self.no_controller_warning.postpone(timer.now_ms);
+        } else if self.no_controller_warning.poll(timer) {
             let meanwhile = if is_ready {
                 "Partitions keep their leaders, and metadata cannot be changed"
             } else {

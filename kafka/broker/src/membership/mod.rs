@@ -11,6 +11,7 @@
 mod balancing;
 mod clock;
 mod heartbeats;
+mod no_controller;
 mod probes;
 mod quorum;
 mod recovery;
@@ -29,7 +30,6 @@ use crate::cluster::probe_files::ProbeFiles;
 use crate::cluster::{ClusterInput, FoundMetadata};
 use crate::controller::ChangeTicket;
 use crate::io::{LeaderEpoch, Now, Offset};
-use crate::limits::CONTROLLER_WAIT_MS;
 use crate::metadata::replay::Replay;
 use crate::request::Header;
 use crate::settings::{BrokerSettings, ClusterSettings};
@@ -114,8 +114,7 @@ pub(crate) struct ClusterMember {
     controller: Option<Address>,
     /// When the next controller registration is due, or `None` once it is in the metadata.
     next_controller_registration_ms: Option<u64>,
-    /// When the next warning that there is no active controller is due.
-    next_no_controller_warning_ms: u64,
+    no_controller_warning: no_controller::NoControllerWarning,
     is_leaving_quorum: bool,
     /// The state of a forced recovery (`ringlog cluster recover`), if this node is the surviving controller.
     recovering: recovery::Recovering,
@@ -161,7 +160,7 @@ impl ClusterMember {
             applied: vec![0; usize::from(shards)],
             controller: None,
             next_controller_registration_ms: Some(0),
-            next_no_controller_warning_ms: now.mono_ms + CONTROLLER_WAIT_MS,
+            no_controller_warning: no_controller::NoControllerWarning::new(now.mono_ms),
             is_leaving_quorum: false,
             recovering: recovery::Recovering::default(),
             recovery_upload: recovery_upload::RecoveryUpload::default(),

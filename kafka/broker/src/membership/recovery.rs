@@ -12,7 +12,6 @@ use crate::cluster::newest_log::{MetadataChunk, Received, Search};
 use crate::controller::plan::Plan;
 use crate::controller::recovery;
 use crate::io::{Now, Timer};
-use crate::limits::CONTROLLER_WAIT_MS;
 use crate::metadata::MetadataImage;
 use crate::metadata::recovery::Recovery;
 use crate::request::Request;
@@ -149,7 +148,7 @@ impl ClusterMember {
     pub(crate) fn drive_recovery(&mut self, now: Now, timer: &mut Timer) {
         let Recovering { search: Some((search, _)), warned, .. } = &mut self.recovering else { return };
         // Postpone the usual warning that there is no controller, which would name the wrong cause.
-        self.next_no_controller_warning_ms = timer.now_ms + CONTROLLER_WAIT_MS;
+        self.no_controller_warning.postpone(timer.now_ms);
 
         if search.is_over(timer) {
             self.recovering.search = None;

@@ -56,7 +56,7 @@ impl ClusterMember {
             upload.transfer = Some(Transfer { to, end, snapshot, position: 0, is_in_flight: false });
         } else if error == NEWER_METADATA_REJECTED {
             // Postpone the warning that there is no controller, which would be misleading.
-            self.next_no_controller_warning_ms = now.mono_ms + CONTROLLER_WAIT_MS;
+            self.no_controller_warning.postpone(now.mono_ms);
             if now.mono_ms >= upload.warn_ms {
                 upload.warn_ms = now.mono_ms + WARN_INTERVAL_MS;
                 tracing::error!(

@@ -21,7 +21,6 @@ use crate::controller::duplicate_fetchers::{Fetch, FetchersByNodeId};
 use crate::controller::duplicates::{self, RejectedRegistrations};
 use crate::controller::plan::Plan;
 use crate::io::Now;
-use crate::limits::CONTROLLER_WAIT_MS;
 use crate::request::Request;
 use crate::settings::ClusterSettings;
 use protocol::duplicate::Duplicate;
@@ -209,7 +208,7 @@ impl ClusterMember {
     pub(super) fn on_committed_metadata_conflict(&mut self, now: Now) {
         self.sender_checks.rejected_ms = Some(now.mono_ms);
         // Postpone the warning that there is no controller, which would be misleading.
-        self.next_no_controller_warning_ms = now.mono_ms + CONTROLLER_WAIT_MS;
+        self.no_controller_warning.postpone(now.mono_ms);
         if is_due(&mut self.sender_checks.next_own_rejection_warning_ms, now) {
             tracing::error!(
                 "a controller lacks metadata that this node knows to be committed: a majority of the voters was formatted again, or \

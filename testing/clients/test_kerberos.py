@@ -48,8 +48,8 @@ def kerberize(cluster, realm, settings=None, between="CLEAR"):
     return cluster
 
 
-def single(realm, settings=None):
-    return kerberize(Cluster([Node(realm.folder, 1)], {"min.insync.replicas": 1, "offsets.topic.replication.factor": 1}), realm, settings)
+def single(realm, settings=None, **options):
+    return kerberize(Cluster([Node(realm.folder, 1)], {"min.insync.replicas": 1, "offsets.topic.replication.factor": 1}), realm, settings, **options)
 
 
 def three(realm, settings=None, **options):
@@ -511,3 +511,80 @@ def test_three_kerberized_kafkas_become_ringlogs_and_go_back(realm, monkeypatch)
         for topic in ("plain", "ledger"):
             cluster.settled(topic)
     assert [line for node in nodes for line in node.own_log.read_text().splitlines() if " ERROR " in line or "panicked" in line] == []
+
+
+@pytest.mark.parametrize("realm", [SHORT_TICKETS], indirect=True)
+@pytest.mark.parametrize("user, links", [("kafka", "tcp"), ("link", "tls"), ("link", "quic")])
+@pytest.mark.full
+def test_a_follower_region_logs_in_to_its_primary(realm, user, links):
+    """With the nodes' keytab, or with the link's own. Replication outlasts the tickets, and a switchover reverses it."""
+    realm.add("link")
+    settings = {"connections.max.reauth.ms": 3000, "super.users": f"User:kafka;User:alice;User:ANONYMOUS;User:{user}",
+                **({"region.sasl.jaas.config": realm.jaas("link")} if user == "link" else {}), **(over_quic(realm.folder) if links == "quic" else {})}
+    file = realm.client(settings=over_tls(realm) if links == "tls" else {})
+    east, west = (single(realm, settings, between="TLS" if links == "tls" else "CLEAR") for _ in range(2))
+
+    def address(region):
+        return f"localhost:{region[1].tls if links == 'tls' else region[1].clear}"
+
+    def in_west(*words, code=0):
+        return ours("region", *words, "-b", address(west), "--command-config", file, code=code)
+
+    def replicates(source, target, value):
+        assert source.write("t", [value]) == []
+        wait_for(lambda: target[1].knows("t") and target.read("t") == source.read("t"))
+
+    with east, west:
+        west[1].format(cluster_id="Ringlog_client_suite_Q")
+        east.start().create("t", 1, 1), west.start()
+        in_west("add", "--from", address(east), "--from-config", file)
+        replicates(east, west, b"first")
+
+        realm.rotate("kafka/localhost")
+        time.sleep(sum(SHORT_TICKETS.values()) + 1)
+        replicates(east, west, b"after the expiry")
+        assert (realm.issued("AS_REQ", "link") >= 2) == (user == "link")
+
+        # A follower that starts without the KDC catches up once that is back.
+        west[1].kill()
+        with realm.hanging():
+            west.start()
+            assert east.write("t", [b"without the KDC"]) == []
+        replicates(east, west, b"with the KDC")
+
+        assert b"the other region follows this one" in in_west("switchover", "--from-config", file).out
+        replicates(west, east, b"reversed")
+        assert east.read("t") == {0: [b"first", b"after the expiry", b"without the KDC", b"with the KDC", b"reversed"]}
+        assert not any("linked by TCP" in region[1].log.read_text() for region in (east, west))
+
+
+@pytest.mark.parametrize("fault, cause", [("rules", "invalid credentials"), ("account", "cannot log in to Kerberos"), ("hang", "KDC")])
+@pytest.mark.full
+def test_a_link_that_cannot_log_in_is_reported_and_causes_no_failover(realm, fault, cause):
+    realm.add("link/west")
+    east = single(realm, {"super.users": "User:kafka;User:alice;User:ANONYMOUS;User:link"})
+    with east, single(realm, {"region.sasl.jaas.config": realm.jaas("link/west")}) as west, contextlib.ExitStack() as stack:
+        west[1].format(cluster_id="Ringlog_client_suite_Q")
+        east.start().create("t", 1, 1), west.start()
+        ours("region", "add", "--from", f"localhost:{east[1].clear}", "--from-config", realm.client(), "-b", west[1].address)
+        wait_for(lambda: west[1].knows("t"))
+
+        west.kill()
+        if fault == "rules":
+            east.kill()
+            east[1].file.write_text(f"{east[1].file.read_text()}\nsasl.kerberos.principal.to.local.rules=RULE:[1:$1],RULE:[2:$1](kafka)\n")
+            east.start()
+        elif fault == "account":
+            realm.kadmin("modprinc", "-allow_tix", "link/west")
+        else:
+            stack.enter_context(realm.hanging())
+        west.start()
+
+        # Only the nodes reach the primary.
+        failover = ["region", "failover", "--from", f"localhost:{servers.free_port()}", "-b", west[1].address]
+        assert "its brokers reject them" in ours(*failover, code=1).err
+        wait_for(lambda: cause in ours("region", "status", "-b", west[1].address, code=None).out.decode())
+        assert "its brokers reject them" in ours(*failover, code=1).err
+
+        east.kill()
+        assert b"promoted" in ours(*failover).out

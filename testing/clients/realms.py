@@ -20,10 +20,11 @@ AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.Sta
 class Realm(Background):
     """Has the principals `kafka/localhost` and `alice`, with a keytab each. `environment` keeps a program from any other realm."""
 
-    def __init__(self, folder: pathlib.Path, lifetime_s: int = 36_000, skew_s: int = 300) -> None:
+    def __init__(self, folder: pathlib.Path, lifetime_s: int = 36_000, skew_s: int = 300, address: str = "127.0.0.1") -> None:
         super().__init__(folder / "kdc.log")
         self.folder, self.config, port = folder, folder / "krb5.conf", servers.free_port()
         self.kdc, self.admin = needs.installed("krb5-kdc/usr/bin"), needs.installed("krb5-admin-server/usr/bin")
+        listeners = " ".join(f"{it}:{port}" for it in {"127.0.0.1", address})
         modules = next(self.kdc.parent.glob("lib/*/krb5/plugins/kdb"), "")
         self.config.write_text(f"""[libdefaults]
 default_realm = {REALM}
@@ -36,9 +37,9 @@ qualify_shortname = ""
 clockskew = {skew_s}
 [realms]
 {REALM} = {{
-  kdc = 127.0.0.1:{port}
-  kdc_listen = 127.0.0.1:{port}
-  kdc_tcp_listen = 127.0.0.1:{port}
+  kdc = {address}:{port}
+  kdc_listen = {listeners}
+  kdc_tcp_listen = {listeners}
   database_name = {folder}/principals
   key_stash_file = {folder}/stash
   max_life = {lifetime_s}s

@@ -7,6 +7,7 @@ import needs
 import pytest
 from containers import PACKAGING, Container, Host
 from ours import wait_for
+from realms import Realm
 from secured import issue
 
 pytestmark = [pytest.mark.ours, pytest.mark.artifacts]
@@ -75,13 +76,25 @@ def test_every_node_of_the_compose_file_serves_the_schema_registry(host):
     assert [json.loads(host.http(f"http://127.0.0.1:{port}/subjects").text) for port in (8082, 8083)] == [["orders-value"]] * 2
 
 
-def test_the_image_has_the_library_for_kerberos(host):
-    """The keytab is opened only after the library has been loaded."""
-    entry = 'com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true keyTab="/no/keytab" principal="kafka/ringlog@EXAMPLE.TEST";'
-    variables = {"KAFKA_LISTENERS": "SECURE://:9092", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "SECURE:SASL_PLAINTEXT",
-                 "KAFKA_LISTENER_NAME_SECURE_GSSAPI_SASL_JAAS_CONFIG": entry}
-    node = Container(host, "ringlog", variables, {}, host.image.config["Entrypoint"]).start()
-    assert node.process.wait(90) == 1 and "cannot read the keytab /no/keytab" in node.said()
+def test_the_image_accepts_and_makes_kerberos_logins(host, tmp_path):
+    """Its root is read-only, so the replay cache must be on the volume."""
+    with host.call(lambda: Realm(tmp_path, address=host.ADDRESS)) as realm:
+        realm.add("kafka/ringlog")
+        client = realm.client(settings={"sasl.jaas.config": realm.jaas("alice", "/mnt/kerberos/alice.keytab")})
+        secret = host.volume("kerberos", {"krb5.conf": realm.config.read_text(), "client": client.read_text()})
+        for name in ("kafka", "alice"):
+            (secret / f"{name}.keytab").write_bytes(realm.keytab(name).read_bytes())
+        variables = {"KAFKA_LISTENERS": "SECURE://:9092", "KAFKA_ADVERTISED_LISTENERS": "SECURE://ringlog:9092",
+                     "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "SECURE:SASL_PLAINTEXT", "KRB5_CONFIG": "/mnt/kerberos/krb5.conf",
+                     "KAFKA_LISTENER_NAME_SECURE_GSSAPI_SASL_JAAS_CONFIG": realm.jaas("kafka/ringlog", "/mnt/kerberos/kafka.keytab")}
+        data = host.volume("data")
+        node = Container(host, "ringlog", variables, {"/mnt/kerberos": secret, "/var/lib/ringlog": data}).start()
+        node.ready()
+        options = ["-b", "ringlog:9092", "--command-config", "/mnt/kerberos/client"]
+        produced = node.exec("ringlog", "produce", "t", *options, stdin="one\n")
+        assert produced.returncode == 0, produced.stderr
+        assert node.exec("ringlog", "consume", "t", "--exit", *options).stdout == "one\n"
+        assert realm.issued("TGS_REQ", "alice") >= 2 and list(data.rglob(".kerberos-replay-cache"))
 
 
 def test_the_registry_flag_serves_beyond_the_container(host):

@@ -112,10 +112,11 @@ def test_commands_take_credentials_from_every_source(realm, monkeypatch):
         realm.kinit("alice", "-c", str(realm.folder / "other"))
         cached = f'com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true ticketCache="{realm.folder}/other";'
         topics(port, realm.client(settings={"sasl.jaas.config": cached}))
+        both = realm.client(settings={"sasl.jaas.config": realm.jaas("alice", "/no/such/keytab").replace("storeKey", "useTicketCache")})
+        assert re.search("cannot read the keytab /no/such/keytab: .* run kinit", topics(port, both, code=4))
         realm.kinit("alice")
         topics(port, realm.client(settings=bare))
-        both = realm.jaas("alice", "/no/such/keytab").replace("storeKey", "useTicketCache")
-        topics(port, realm.client(settings={"sasl.jaas.config": both}))
+        topics(port, both)
 
 
 def test_rules_give_the_principal_of_acls(realm):

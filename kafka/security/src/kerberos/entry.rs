@@ -18,6 +18,8 @@ pub(super) enum Entry {
     Cache {
         name: Option<String>,
         principal: Option<String>,
+        /// Why the entry's keytab is not used, if it has one.
+        keytab_error: Option<String>,
     },
 }
 
@@ -39,8 +41,10 @@ impl Entry {
                 let path = path.strip_prefix("file:").or(path.strip_prefix("FILE:")).unwrap_or(path);
                 Ok(Entry::Keytab(Keytab { path: path.to_owned(), principal }))
             }
-            principal if options.is_on("useTicketCache") => Ok(Entry::Cache { name: text("ticketCache"), principal }),
-            _ => Err(keys.error(key, format!("{}; a client can have useTicketCache=true instead", expected()))),
+            principal if options.is_on("useTicketCache") => {
+                Ok(Entry::Cache { name: text("ticketCache"), principal, keytab_error: None })
+            }
+            _ => Err(keys.error(key, format!("{} or, for a client, useTicketCache=true", expected()))),
         }
     }
 
@@ -51,11 +55,14 @@ impl Entry {
             return Err(keys.error(key, "this entry is used to log in, so it needs a principal's name instead of *"));
         }
         Ok(match entry {
-            Entry::Keytab(Keytab { path, principal })
-                if options.is_on("useTicketCache") && std::fs::File::open(&path).is_err() =>
-            {
-                Entry::Cache { name: options.get("ticketCache").map(str::to_owned), principal: Some(principal) }
-            }
+            Entry::Keytab(keytab) if options.is_on("useTicketCache") => match keytab.check_readable() {
+                Ok(()) => Entry::Keytab(keytab),
+                Err(why) => Entry::Cache {
+                    name: options.get("ticketCache").map(str::to_owned),
+                    principal: Some(keytab.principal),
+                    keytab_error: Some(why),
+                },
+            },
             entry => entry,
         })
     }
@@ -105,7 +112,7 @@ impl Keytab {
         let (library, path) = (library::load()?, &self.path);
 
         // The library reports every problem with the file as a missing key.
-        std::fs::File::open(path).map_err(|error| format!("cannot read the keytab {path}: {error}"))?;
+        self.check_readable()?;
         let name = Some(principal).filter(|it| *it != ANY_PRINCIPAL);
         library.acquire(name, Usage::Accept, &[("keytab", &self.name()), ("rcache", replay_cache)]).map_err(|error| {
             format!("the keytab {path} has no usable key for {principal}: {error}. `klist -k {path}` lists its keys")
@@ -116,5 +123,10 @@ impl Keytab {
     pub(super) fn check(&self) -> Result<(), String> {
         check_library()?;
         self.open(&self.principal, "none:").map(drop)
+    }
+
+    fn check_readable(&self) -> Result<(), String> {
+        let path = &self.path;
+        std::fs::File::open(path).map(drop).map_err(|error| format!("cannot read the keytab {path}: {error}"))
     }
 }

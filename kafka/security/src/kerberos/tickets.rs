@@ -225,8 +225,18 @@ impl TicketSource {
         let store = Vec::from_iter(cache.map(|name| ("ccache", name)).into_iter().chain([("client_keytab", keytab)]));
         library::load()?.acquire(principal, Usage::Initiate, &store).map_err(|error| match &self.entry {
             Entry::Keytab(keytab) => format!("{} cannot log in to Kerberos: {}", keytab.principal, explained(&error)),
-            Entry::Cache { .. } => format!("the Kerberos ticket cache has no valid ticket; run kinit: {error}"),
+            Entry::Cache { .. } => {
+                self.after_keytab_error(&format!("the Kerberos ticket cache has no valid ticket; run kinit: {error}"))
+            }
         })
+    }
+
+    /// Puts the reason why a ticket cache stands in for a keytab before an error of that cache.
+    fn after_keytab_error(&self, why: &str) -> String {
+        match &self.entry {
+            Entry::Cache { keytab_error: Some(error), .. } => format!("{error}, and {why}"),
+            Entry::Cache { .. } | Entry::Keytab(_) => why.to_owned(),
+        }
     }
 
     fn cache(&self) -> Option<Arc<Cache>> {
@@ -269,7 +279,7 @@ impl TicketSource {
         let mut cache = Cache { name, is_own, created_at: now, renew_at: now, expires_at: now, is_suspect, services };
         let lifetime = self.open(cache.name.as_deref(), &keytab)?.lifetime;
         if lifetime.is_zero() {
-            return Err("the Kerberos ticket has expired; run kinit, and check the clock".to_owned());
+            return Err(self.after_keytab_error("the Kerberos ticket has expired; run kinit, and check the clock"));
         }
         let random = f64::from(crate::random::<1>()[0]) / 255.0;
         (cache.renew_at, cache.expires_at) = (now + self.renewal.delay(lifetime, random), now + lifetime);

@@ -179,6 +179,12 @@ def test_a_failed_login_names_its_cause(realm):
         assert f"the ticket is for another service than {SERVICE}" in refusal({"sasl.kerberos.service.name": "other"})
         node.says(f"other/localhost@{REALM}")
         assert "cannot read the keytab /no/such/keytab" in refusal({"sasl.jaas.config": realm.jaas("alice", "/no/such/keytab")})
+        assert "only the first part" in topics(node.clear, realm.client(settings={"sasl.kerberos.service.name": SERVICE}), code=2)
+
+        realm.add("bob"), realm.kadmin("cpw", "-randkey", "bob")
+        for flag in ("-requires_preauth", "+requires_preauth"):
+            realm.kadmin("modprinc", flag, "bob")
+            assert f"the KDC has another key than FILE:{realm.keytab('bob')}" in refusal({"sasl.jaas.config": realm.jaas("bob")})
 
         # A ticket cache stores its machine's offset from the KDC's clock.
         realm.kinit("alice")

@@ -59,6 +59,9 @@ impl Initiator {
             }
             (one, other) => one.or(other.map(String::as_str)).unwrap_or("kafka"),
         };
+        if service.contains(['/', '@']) {
+            return Err(keys.error(SERVICE, "expected only the first part of the broker's principal, such as kafka"));
+        }
         Ok(Initiator(TicketSource::new(service, Entry::for_login(keys, key, options)?, Renewal::read(keys)?)))
     }
 

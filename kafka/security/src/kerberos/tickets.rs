@@ -32,6 +32,8 @@ const HOSTS_MAX: usize = 4096;
 
 // The errors of RFC 4120, section 7.5.9.
 const UNKNOWN_SERVER: u8 = 7;
+const PREAUTH_FAILED: u8 = 24;
+const BAD_INTEGRITY: u8 = 31;
 const CLOCK_SKEW: u8 = 37;
 
 /// When and how tickets are renewed.
@@ -224,6 +226,11 @@ impl TicketSource {
         };
         let store = Vec::from_iter(cache.map(|name| ("ccache", name)).into_iter().chain([("client_keytab", keytab)]));
         library::load()?.acquire(principal, Usage::Initiate, &store).map_err(|error| match &self.entry {
+            Entry::Keytab(keytab) if matches!(error.protocol_code(), Some(PREAUTH_FAILED | BAD_INTEGRITY)) => format!(
+                "{} cannot log in to Kerberos: {error}; the KDC has another key than {}, so export a new keytab",
+                keytab.principal,
+                keytab.name()
+            ),
             Entry::Keytab(keytab) => format!("{} cannot log in to Kerberos: {}", keytab.principal, explained(&error)),
             Entry::Cache { .. } => {
                 self.after_keytab_error(&format!("the Kerberos ticket cache has no valid ticket; run kinit: {error}"))

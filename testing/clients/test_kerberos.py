@@ -1,8 +1,10 @@
 """Kerberos with a real KDC: clients and commands, errors that name their cause, floods, and clusters whose tickets expire."""
 import contextlib
+import fcntl
 import pathlib
 import re
 import resource
+import select
 import socket
 import struct
 import subprocess
@@ -214,6 +216,23 @@ def test_a_replayed_login_is_refused_even_after_a_restart(realm):
             node.kill()
             cluster.start()
         assert (node.data / ".kerberos-replay-cache").exists()
+
+
+@pytest.mark.full
+def test_a_replay_cache_that_hangs_locks_no_client_out(realm):
+    """The library waits for the file's lock as it would for a disk."""
+    realm.kinit("alice")
+    with single(realm) as cluster, contextlib.ExitStack() as stack:
+        node = cluster.start()[1]
+        topics(node.clear, realm.client())
+        with open(node.data / ".kerberos-replay-cache", "r+b") as cache:
+            fcntl.lockf(cache, fcntl.LOCK_EX)
+            socks = [stack.enter_context(handshake(node.clear)) for _ in range(3)]
+            for sock in socks:
+                send_token(sock, Login().ticket)
+            wait_for(lambda: len(select.select(socks, [], [], 0)[0]) == 2, seconds=25)
+            topics(node.clear, realm.client())
+        assert all(isinstance(challenge(sock), bytes) for sock in socks)
 
 
 def test_only_a_complete_exchange_authenticates(realm):

@@ -2,6 +2,7 @@
 
 use super::entry::{self, ANY_PRINCIPAL, Entry, Keytab};
 use super::library::{self, Accepted, BAD_KEY_VERSION, Context, Error};
+use super::replay_cache::ReplayCache;
 use super::rules::Rules;
 use super::workers::{Job, Pool};
 use super::{MECHANISM, NO_SECURITY_LAYER};
@@ -9,15 +10,12 @@ use crate::printable;
 use crate::sasl::jaas;
 use crate::sasl::server::Refusal;
 use crate::settings::{Keys, SettingError};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 const REAUTH: &str = "connections.max.reauth.ms";
 /// Active Directory's largest ticket has 64 KiB.
 const TOKEN_BYTES_MAX: usize = 128 << 10;
-/// The replay cache's file in a log directory.
-const REPLAY_CACHE: &str = ".kerberos-replay-cache";
 
 // The errors of RFC 4120, section 7.5.9.
 const BAD_INTEGRITY: u8 = 31;
@@ -42,8 +40,8 @@ pub struct Acceptor {
     config: AcceptorConfig,
     /// Read once, so that a failure to read `krb5.conf` later does not look like a wrong principal.
     default_realm: String,
-    /// The next one is used while one cannot be written, so that a full or failed disk locks no administrator out.
-    replay_caches: Vec<String>,
+    /// The next one is used while one cannot be written, so that a full, failed or hanging disk locks no administrator out.
+    replay_caches: Vec<ReplayCache>,
     pool: Pool,
 }
 
@@ -125,10 +123,9 @@ impl AcceptorConfig {
 }
 
 impl Acceptor {
-    pub(super) fn new(config: AcceptorConfig, log_dirs: &[PathBuf], pool: Pool) -> Result<Acceptor, String> {
+    pub(super) fn new(config: AcceptorConfig, replay_caches: Vec<ReplayCache>, pool: Pool) -> Result<Acceptor, String> {
         let default_realm = config.default_realm()?;
-        let files = log_dirs.iter().map(|dir| format!("file2:{}", dir.join(REPLAY_CACHE).display()));
-        Ok(Acceptor { config, default_realm, replay_caches: files.chain(["dfl:".to_owned()]).collect(), pool })
+        Ok(Acceptor { config, default_realm, replay_caches, pool })
     }
 
     /// The session lifetime before re-authentication. As in Kafka, a session outlives its ticket.
@@ -175,24 +172,30 @@ impl Acceptor {
 
     /// The outer error is the broker's, and the inner one is about the token.
     fn accept(&self, token: &[u8]) -> Result<Result<Accepted, Error>, String> {
-        let (library, mut failure) = (library::load()?, String::new());
-        let (keytab, principal) = (&self.config.keytab, self.config.keytab.principal.as_str());
+        let mut failure = "its disk hangs".to_owned();
         for cache in &self.replay_caches {
-            let mut result = library.accept(&keytab.open(principal, cache)?, None, token, &NO_SECURITY_LAYER);
-
-            // Java also accepts a key under a wrong version number, which `ktutil addent` often writes. The library
-            // ignores the number only when it tries the whole keytab.
-            let is_version_unknown = result.as_ref().is_err_and(|it| it.protocol_code() == Some(BAD_KEY_VERSION));
-            if is_version_unknown && principal != ANY_PRINCIPAL {
-                let keys = keytab.open(ANY_PRINCIPAL, cache)?;
-                result = library.accept(&keys, Some(principal), token, &NO_SECURITY_LAYER);
-            }
-            match result {
-                Err(error) if error.is_of_system() => failure = error.to_string(),
-                result => return Ok(result),
+            match cache.with(|name| self.accept_with(name, token)).transpose()? {
+                Some(Err(error)) if error.is_of_system() => failure = error.to_string(),
+                Some(result) => return Ok(result),
+                None => {}
             }
         }
         Err(format!("its token is malformed, or no replay cache can be written: {failure}"))
+    }
+
+    fn accept_with(&self, cache: &str, token: &[u8]) -> Result<Result<Accepted, Error>, String> {
+        let (library, keytab) = (library::load()?, &self.config.keytab);
+        let principal = keytab.principal.as_str();
+        let result = library.accept(&keytab.open(principal, cache)?, None, token, &NO_SECURITY_LAYER);
+
+        // Java also accepts a key under a wrong version number, which `ktutil addent` often writes. The library
+        // ignores the number only when it tries the whole keytab.
+        let is_version_unknown = result.as_ref().is_err_and(|it| it.protocol_code() == Some(BAD_KEY_VERSION));
+        if is_version_unknown && principal != ANY_PRINCIPAL {
+            let keys = keytab.open(ANY_PRINCIPAL, cache)?;
+            return Ok(library.accept(&keys, Some(principal), token, &NO_SECURITY_LAYER));
+        }
+        Ok(result)
     }
 
     fn explain(&self, error: &Error) -> Outcome {

@@ -16,6 +16,7 @@ mod entry;
 mod initiator;
 mod java_regex;
 mod library;
+mod replay_cache;
 mod rules;
 mod tickets;
 mod workers;

@@ -4,6 +4,7 @@
 //! that hangs delays the logins between nodes.
 
 use super::acceptor::{Acceptor, AcceptorConfig};
+use super::replay_cache::ReplayCache;
 use super::tickets::KDC_UNAVAILABLE;
 use super::{library, lock};
 use crate::sasl::client::{Login, Progress};
@@ -48,7 +49,10 @@ impl Workers {
     pub fn start(listeners: BTreeMap<String, AcceptorConfig>, log_dirs: &[PathBuf]) -> io::Result<Workers> {
         let mut acceptors = BTreeMap::new();
         for (name, config) in listeners {
-            let acceptor = Acceptor::new(config, log_dirs, Pool::start("kerberos-accept", 2)?);
+            // Each cache that hangs keeps one thread.
+            let caches = ReplayCache::all(log_dirs);
+            let pool = Pool::start("kerberos-accept", caches.len())?;
+            let acceptor = Acceptor::new(config, caches, pool);
             acceptors.insert(name, Arc::new(acceptor.map_err(io::Error::other)?));
         }
         Ok(Workers {

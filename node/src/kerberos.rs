@@ -10,10 +10,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-/// Checks that the library loads, and that each keytab has its principal's key. The KDC may be down.
+/// Checks that the library loads, that each keytab has its principal's key, and that the principal rules admit this node.
+/// The KDC may be down.
 pub(crate) fn check(config: &Config) -> io::Result<()> {
     for (name, listener) in listeners(config)? {
-        listener.check().map_err(|why| io::Error::other(format!("listener {name}: {why}")))?;
+        let named = |why: String| io::Error::other(format!("listener {name}: {why}"));
+        listener.check().map_err(named)?;
+        if is_between_nodes(config, &name) {
+            listener.check_own_principal().map_err(named)?;
+        }
     }
     logins(config)?.iter().try_for_each(|login| login.check_kerberos()).map_err(io::Error::other)
 }
@@ -51,6 +56,19 @@ fn listeners(config: &Config) -> io::Result<BTreeMap<String, AcceptorConfig>> {
         found.extend(listener.map(|it| (name.clone(), it)));
     }
     Ok(found)
+}
+
+/// Whether nodes log in to this listener with Kerberos.
+fn is_between_nodes(config: &Config, listener: &str) -> bool {
+    let Some(cluster) = &config.cluster else { return false };
+    let login = if cluster.controller_listener_name == listener {
+        &config.security.to_controllers.login
+    } else if cluster.inter_broker_listener_name == listener {
+        &config.security.to_brokers.login
+    } else {
+        return false;
+    };
+    login.as_ref().is_some_and(|it| it.is_kerberos())
 }
 
 fn logins(config: &Config) -> io::Result<Vec<Arc<Credentials>>> {

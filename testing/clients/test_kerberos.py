@@ -148,6 +148,10 @@ def test_a_start_names_what_is_missing(realm, monkeypatch):
     member = three(realm, {ENTRY: realm.jaas("kafka/localhost").replace(SERVICE, "*")})[1]
     assert "needs a principal's name instead of *" in ours("start", member.file, code=1).err
 
+    for listener in ("CLEAR", "CONTROLLER"):
+        member = three(realm, {f"listener.name.{listener.lower()}.sasl.kerberos.principal.to.local.rules": "RULE:[1:$1]"})[1]
+        assert re.search(f"listener {listener}: .* principal {SERVICE} no user name", ours("start", member.file, code=1).err)
+
     other = realm.folder / "other.conf"
     with monkeypatch.context() as patch:
         patch.setenv("KAFKA_OPTS", "-Djava.security.krb5.realm=OTHER.TEST")
@@ -162,6 +166,13 @@ def test_a_start_names_what_is_missing(realm, monkeypatch):
     (realm.folder / "libgssapi_krb5.so.2").touch()
     monkeypatch.setenv("LD_LIBRARY_PATH", str(realm.folder))
     assert re.search("GSSAPI library, which cannot be loaded: .* Install libgssapi-krb5-2", refusal())
+
+
+def test_a_listener_for_clients_may_refuse_the_nodes_principal(realm):
+    with single(realm, {"listener.name.tls.sasl.kerberos.principal.to.local.rules": "RULE:[1:$1]"}) as cluster:
+        port = cluster.start()[1].tls
+        topics(port, realm.client(settings=over_tls(realm)))
+        assert "invalid credentials" in topics(port, realm.client("kafka/localhost", over_tls(realm)), code=4)
 
 
 def test_a_node_without_kerberos_does_not_load_the_library(tmp_path):

@@ -102,6 +102,15 @@ impl AcceptorConfig {
         self.default_realm().map(drop)
     }
 
+    /// Checks that the rules accept the listener's own principal, with which nodes log in to it; blocks.
+    pub fn check_own_principal(&self) -> Result<(), String> {
+        let (realm, name) = (self.default_realm()?, &self.keytab.principal);
+        let principal = if name.contains('@') { name.clone() } else { format!("{name}@{realm}") };
+        self.rules.apply(&principal, &realm).map(drop).map_err(|why| {
+            format!("nodes log in here, but {RULES} gives this node's principal {principal} no user name: {why}")
+        })
+    }
+
     /// Empty if there is none, and no rule needs it. Blocks.
     fn default_realm(&self) -> Result<String, String> {
         match library::load()?.default_realm() {

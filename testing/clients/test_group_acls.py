@@ -82,6 +82,7 @@ def send(producer, topic):
 def test_groups_count_at_the_broker_and_the_controller_and_change_with_the_token(stack, tmp_path):
     company = Company(stack, tmp_path, Node(tmp_path, 9, "controller"))
     company.acl("deny", "group:interns", "create,write", "--topic", "*")
+    assert "has no name" in ours("acls", "deny", "Group:", "read", "--topic", "*", "-b", company.broker.address, code=2).err
     assert b"Group:interns" in ours("acls", "list", "Group:interns", "-b", company.broker.address).out
 
     for groups in ([], ["dev"], ["ops", "interns"]):

@@ -159,6 +159,10 @@ impl RuleArgs {
 }
 
 fn add(args: &RuleArgs, permission: Permission, io: &mut Io<'_>) -> Outcome {
+    // An unset shell variable gives such a principal, and its DENY would match no client.
+    if args.user.split_once(':').is_some_and(|(_, name)| name.is_empty()) {
+        return Err(Failure::usage(format!("the principal `{}` has no name", args.user)));
+    }
     let (wanted, mut client) = (args.rules(permission)?, args.brokers.connect(io)?);
     let known = acls::list(&mut client, ALL)?;
     let is_open = allows_everyone_without_acls(&mut client).unwrap_or(false);

@@ -36,7 +36,6 @@ impl Listeners {
 
         // A listener that needs both a certificate and SASL accepts neither alone.
         let (mut mutual, mut validators) = (Vec::new(), Vec::<Arc<Validator>>::new());
-        let mut any_reads_groups = false;
         for (name, listener) in
             config.listeners.iter().filter_map(|it| config.security.listeners.get_key_value(&it.name))
         {
@@ -45,14 +44,11 @@ impl Listeners {
             }
             for offer in &listener.offers {
                 if let Check::Bearer(validator) = &offer.check {
-                    any_reads_groups |= validator.reads_groups();
                     let is_enough = is_private && listener.certificates != Certificates::Required;
                     validators.extend(is_enough.then(|| Arc::clone(validator)));
                 }
             }
         }
-        // A listener that ignores groups would hide their DENY ACLs.
-        validators.retain(|validator| validator.reads_groups() == any_reads_groups);
         (!mutual.is_empty() || !validators.is_empty()).then_some(Listeners { renewal, mutual, validators })
     }
 }

@@ -111,6 +111,21 @@ def test_a_wildcard_stays_one_among_prefixes(stack, tmp_path):
     assert b"Removed 2 rules" in ours("acls", "remove", *rule, "-b", address).out
 
 
+def test_all_oauth_listeners_of_a_node_read_groups_or_it_warns_that_none_does(stack, tmp_path):
+    provider, node = Provider(tmp_path), Node(tmp_path, 1)
+    stack.callback(provider.server_close)
+    stack.callback(provider.shutdown)
+    settings = {**SUPER_USERS, "listeners": f"PLAINTEXT://{node.address},A://127.0.0.1:{servers.free_port()},B://127.0.0.1:{servers.free_port()}",
+                "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,A:SASL_PLAINTEXT,B:SASL_PLAINTEXT", "sasl.enabled.mechanisms": "OAUTHBEARER",
+                "sasl.oauthbearer.jwks.endpoint.url": provider.url, "sasl.oauthbearer.expected.audience": "kafka"}
+    with node.started(settings):
+        ours("acls", "deny", "Group:interns", "read", "--topic", "*", "-b", node.address)
+        node.says("its members bypass on listener B")
+
+    node.configure({**settings, "listener.name.a.sasl.oauthbearer.groups.claim.name": "groups"})
+    assert "DENY ACLs would apply on A, but not on B" in ours("start", node.file, code=1).err
+
+
 def test_a_token_with_too_many_groups_is_refused(stack, tmp_path):
     company = Company(stack, tmp_path, Node(tmp_path, 9, "controller"))
     names = [f"g{number}" for number in range(255)]
@@ -170,7 +185,7 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
     stack.callback(provider.shutdown)
     stack.enter_context(node.started({
         **AUTHORIZER, "super.users": "Group:root", LISTENER: url,
-        "listeners": f"SASL_SSL://{node.address},SASL_PLAINTEXT://127.0.0.1:{servers.free_port()}",
+        "listeners": f"SASL_SSL://{node.address}",
         "ssl.keystore.location": issue(tmp_path, "node", "/CN=node"), "admin.listener": "https://127.0.0.1:0",
         "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.oauthbearer.jwks.endpoint.url": provider.url,
         "sasl.oauthbearer.expected.audience": "kafka", "listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.groups.claim.name": "groups"}))
@@ -197,10 +212,7 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
         assert registry(groups).get("/subjects") == ["orders-value"] * is_allowed
         assert ("orders-value" in json.dumps(browser(groups).call("subjects"))) == is_allowed
 
-    # The second listener ignores groups, and would accept these tokens.
-    node.says("DENY ACLs do not apply on SASL_PLAINTEXT")
-    node.says("its members bypass on listener SASL_PLAINTEXT")
-    assert "bypass on listener SASL_SSL" not in node.said()
+    assert "bypass on listener" not in node.said()
     assert registry([7]).call("GET", "/subjects")[0] == 401
     assert Browser(node).log_in(token=provider.token(groups=[7])) == 403
     assert Api(url, authorization=f"Bearer {provider.token()}").call("GET", "/subjects")[0] == 401
@@ -210,10 +222,7 @@ def test_groups_count_in_the_registry_and_the_console(stack, tmp_path):
     assert "the token lacks the claim" in said and "bearer.auth.token=TOKEN" not in said
 
 
-@pytest.mark.parametrize("first, second, member_status", [
-    ({"ssl.client.auth": "required"}, {}, 401),
-    ({}, {"groups.claim.name": "roles", "groups.claim.required": "false"}, 200)])
-def test_no_other_listener_vouches_for_a_token_without_its_groups(stack, tmp_path, first, second, member_status):
+def test_no_other_listener_vouches_for_a_token_without_its_groups(stack, tmp_path):
     provider, node, url = Provider(tmp_path), Node(tmp_path, 1), f"http://127.0.0.1:{servers.free_port()}"
     stack.callback(provider.server_close)
     stack.callback(provider.shutdown)
@@ -225,14 +234,14 @@ def test_no_other_listener_vouches_for_a_token_without_its_groups(stack, tmp_pat
         "sasl.enabled.mechanisms": "OAUTHBEARER,PLAIN", "sasl.oauthbearer.jwks.endpoint.url": provider.url,
         "listener.name.sasl_ssl.plain.sasl.jaas.config": PLAIN, "listener.name.sasl_plaintext.plain.sasl.jaas.config": PLAIN,
         "sasl.oauthbearer.expected.audience": "kafka", "listener.name.sasl_ssl.sasl.oauthbearer.groups.claim.name": "groups",
-        **{f"listener.name.sasl_ssl.{key}": value for key, value in first.items()},
-        **{f"listener.name.sasl_plaintext.sasl.oauthbearer.{key}": value for key, value in second.items()}}))
+        "listener.name.sasl_plaintext.sasl.oauthbearer.groups.claim.name": "roles",
+        "listener.name.sasl_plaintext.sasl.oauthbearer.groups.claim.required": "false"}))
 
     def status(**claims):
         return Api(url, authorization=f"Bearer {provider.token(**claims)}").call("GET", "/subjects")[0]
 
-    wait_for(lambda: status(groups=["ops"]) == member_status)
+    wait_for(lambda: status(groups=["ops"]) == 200)
     assert status(groups=[7]) == status() == 401
 
     # A node's token has no groups, and a super user needs none.
-    assert status(sub="root") == member_status
+    assert status(sub="root") == 200

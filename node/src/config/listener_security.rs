@@ -204,7 +204,11 @@ pub(super) fn plan(
     })?;
     warnings.dedup();
     notices.extend(warnings.into_iter().map(|SettingError { key, why }| raw.warning(&key, why)));
-    warn_about_authorizer_settings(raw, &SecuritySettings::new(&values), &security, notices);
+    let settings = SecuritySettings::new(&values);
+    if settings.authorizer.is_some() {
+        check_groups_claim(raw, &security)?;
+    }
+    warn_about_authorizer_settings(raw, &settings, &security, notices);
     Ok(security)
 }
 
@@ -237,6 +241,24 @@ fn check_names(raw: &RawConfig, served: &[Listener]) -> Result<(), ConfigError> 
     Ok(())
 }
 
+/// Refuses an OAuth listener that ignores groups beside one that reads them, since a member could choose the former.
+fn check_groups_claim(raw: &RawConfig, security: &Security) -> Result<(), ConfigError> {
+    let bearer_listeners = |reads_groups: bool| {
+        let is_such = |check: &Check| matches!(check, Check::Bearer(it) if it.reads_groups() == reads_groups);
+        let such = security.listeners.iter().filter(|(_, it)| it.offers.iter().any(|offer| is_such(&offer.check)));
+        such.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
+    };
+    let (with, without) = (bearer_listeners(true), bearer_listeners(false));
+    if with.is_empty() || without.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "a group's DENY ACLs would apply on {with}, but not on {without}; set it for every OAuth listener, and \
+         sasl.oauthbearer.groups.claim.required=false for one whose tokens have no groups"
+    );
+    Err(raw.unusable(GROUPS_CLAIM, why))
+}
+
 /// Warns of authorizer settings that probably do not do what was intended.
 fn warn_about_authorizer_settings(
     raw: &RawConfig,
@@ -250,15 +272,6 @@ fn warn_about_authorizer_settings(
     let open = open.collect::<Vec<_>>().join(", ");
     if authorizer.super_users.contains(ANONYMOUS) && !open.is_empty() {
         warn(SUPER_USERS, format!("any client of {open} is {ANONYMOUS} and has full access, regardless of ACLs"));
-    }
-    let bearer_listeners = |reads_groups: bool| {
-        let is_such = |check: &Check| matches!(check, Check::Bearer(it) if it.reads_groups() == reads_groups);
-        let such = security.listeners.iter().filter(|(_, it)| it.offers.iter().any(|offer| is_such(&offer.check)));
-        such.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ")
-    };
-    let without_groups = bearer_listeners(false);
-    if !without_groups.is_empty() && !bearer_listeners(true).is_empty() {
-        warn(AUTHORIZER, format!("a group's DENY ACLs do not apply on {without_groups} without {GROUPS_CLAIM}"));
     }
 
     // A controller gets the groups with each forwarded request.

@@ -1,6 +1,10 @@
 """Group settings follow to a second region, and ACLs, users and quotas can. A switchover names what still differs."""
+import contextlib
+
 import pytest
+import servers
 from ours import ours, wait_for
+from secured import Provider, jaas
 from test_regions import Region, regions
 
 pytestmark = pytest.mark.ours
@@ -81,6 +85,48 @@ def test_acls_users_and_quotas_follow_if_both_regions_agree(tmp_path):
         alter(first, "--user alice", "--delete-config SCRAM-SHA-512")
         alter(first, "--user alice", "--delete-config producer_byte_rate")
         wait_for(lambda: "alice" not in state())
+        wait_for(lambda: second.region("status", code=None).code == 0)
+
+
+@pytest.mark.full
+def test_a_group_that_the_nodes_may_be_in_keeps_all_on_the_cluster_until_local_principals_are_listed(tmp_path):
+    with contextlib.ExitStack() as stack:
+        provider = stack.enter_context(Provider(tmp_path))
+        stack.callback(provider.shutdown)
+        (tmp_path / "token").write_text(provider.token(sub="node", groups=["nodes"]))
+        first, second = (stack.enter_context(Region(tmp_path, name, 1)) for name in ("first", "second"))
+        ports = {region: servers.free_port() for region in (first, second)}
+
+        def start(region, settings):
+            node = region[1]
+            node.kill()
+            node.configure({
+                **region.settings, **AUTHORIZED, "region.replicate": "acls", "inter.broker.transport": "tcp", "inter.broker.listener.name": "OAUTH",
+                "listeners": f"PLAINTEXT://{node.address},OAUTH://127.0.0.1:{ports[region]},CONTROLLER://{node.controller}",
+                "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OAUTH:SASL_PLAINTEXT",
+                "sasl.enabled.mechanisms": "OAUTHBEARER", "sasl.mechanism.inter.broker.protocol": "OAUTHBEARER",
+                "listener.name.oauth.oauthbearer.sasl.jaas.config": jaas("OAUTHBEARER", ""), "sasl.oauthbearer.token.endpoint.url": f"file:{tmp_path}/token",
+                "sasl.oauthbearer.jwks.endpoint.url": provider.url, "sasl.oauthbearer.expected.audience": "kafka",
+                "sasl.oauthbearer.groups.claim.name": "groups", **settings})
+            region.start()
+
+        def acls():
+            return run(second, "acls list").out.decode()
+
+        start(first, {"super.users": "User:ANONYMOUS;User:node"}), start(second, {})
+        run(first, "acls deny Group:ops read --topic secret")
+        for name in ("nodes", "ops"):
+            run(second, f"acls allow Group:{name} all --cluster")
+        client = servers.write_properties(tmp_path / "client", {
+            "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.token.endpoint.url": f"file:{tmp_path}/token"})
+        second.region("add", "--from", f"127.0.0.1:{ports[first]}", "--from-config", client, code=None)
+        wait_for(lambda: "secret" in acls())
+        assert "Group:nodes" in acls()
+        wait_for(lambda: b"Group:nodes keeps ALL on the cluster" in second.region("status", code=None).out)
+
+        start(second, {"region.local.principals": "Group:nodes"})
+        wait_for(lambda: acls().count("Group:ops") == 1)
+        assert "Group:nodes" in acls() and "secret" in acls()
         wait_for(lambda: second.region("status", code=None).code == 0)
 
 

@@ -19,6 +19,8 @@ use protocol::messages::{RemoveAccessControlEntryRecord, RemoveUserScramCredenti
 use protocol::metadata_record::MetadataRecord;
 use security::acl::{GROUP_PREFIX, Operation, Permission, Resource};
 use security::printable;
+use security::sasl::Mechanism;
+use security::sasl::client::Credentials;
 use std::collections::{BTreeMap, BTreeSet};
 
 const ACLS: &str = REPLICATED_KINDS[0];
@@ -63,9 +65,7 @@ impl Scope {
         if local.is_empty() {
             kinds.remove(USERS);
         }
-        let security = &settings.security;
-        let logins = [&security.broker_login, &security.controller_login, &security.region_login].into_iter().flatten();
-        local.extend(logins.filter_map(|login| login.user()).map(|user| format!("User:{user}")));
+        local.extend(logins(image).filter_map(Credentials::user).map(|user| format!("User:{user}")));
         Scope { kinds, local }
     }
 
@@ -147,6 +147,15 @@ impl Plan {
         if !scope.kinds.is_empty() {
             let mut records = changes(self.image.clients(), &there.clients);
             records.retain(|record| scope.covers(&self.image, record));
+            records.retain(|record| {
+                let Some(group) = possible_group_of_nodes(&self.image, record) else { return true };
+                problems.push(format!(
+                    "{} keeps ALL on the cluster, since this region's nodes may need it: set {LOCAL_PRINCIPALS} to the \
+                     principals that they do need",
+                    printable(group)
+                ));
+                false
+            });
             records.into_iter().take(CHANGES_PER_REQUEST_MAX).for_each(|record| self.push(record));
         }
 
@@ -182,6 +191,27 @@ impl Plan {
 
 fn configured_kinds(image: &MetadataImage) -> impl Iterator<Item = &str> {
     image.settings().statics.get(REPLICATE).into_iter().flat_map(|list| words_of(list))
+}
+
+/// This node's credentials for other nodes.
+fn logins(image: &MetadataImage) -> impl Iterator<Item = &Credentials> {
+    let security = &image.settings().security;
+    [&security.broker_login, &security.controller_login, &security.region_login]
+        .into_iter()
+        .filter_map(Option::as_deref)
+}
+
+/// The group whose ALL on the cluster `record` removes, if the nodes may be its members. Only a token has groups, and a
+/// controller does not know those of the other nodes, so it waits for the operator to list the local principals.
+fn possible_group_of_nodes<'a>(image: &'a MetadataImage, record: &Record) -> Option<&'a str> {
+    let Record::RemoveAccessControlEntry(removal) = record else { return None };
+    let acl = image.clients().acls.get(removal.id)?;
+    let is_possible = (acl.resource, acl.operation, acl.permission)
+        == (Resource::Cluster, Operation::All, Permission::Allow)
+        && acl.principal.starts_with(GROUP_PREFIX)
+        && logins(image).any(|login| matches!(login.mechanism(), Mechanism::Bearer))
+        && image.settings().statics.get(LOCAL_PRINCIPALS).is_none_or(|list| list.trim().is_empty());
+    is_possible.then_some(acl.principal.as_str())
 }
 
 /// Whether an ACL grants CLUSTER_ACTION to a named principal, which marks that as a node or a link. ALL does not mark

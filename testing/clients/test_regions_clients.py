@@ -119,7 +119,7 @@ def test_a_group_that_the_nodes_may_be_in_keeps_all_on_the_cluster_until_local_p
             run(second, f"acls allow Group:{name} all --cluster")
         client = servers.write_properties(tmp_path / "client", {
             "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.token.endpoint.url": f"file:{tmp_path}/token"})
-        second.region("add", "--from", f"127.0.0.1:{ports[first]}", "--from-config", client, code=None)
+        second.region("add", "--from", f"127.0.0.1:{ports[first]}", "--from-config", client)
         wait_for(lambda: "secret" in acls())
         assert "Group:nodes" in acls()
         wait_for(lambda: b"Group:nodes keeps ALL on the cluster" in second.region("status", code=None).out)

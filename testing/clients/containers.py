@@ -27,7 +27,7 @@ CLONE_NEWNET = 0x40000000
 
 def put_files(volume, files, mode):
     for file, text in files.items():
-        (volume / file).write_text(text)
+        (volume / file).write_bytes(text if isinstance(text, bytes) else text.encode())
         os.chown(volume / file, 0, USER), (volume / file).chmod(mode)
 
 

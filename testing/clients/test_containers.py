@@ -81,9 +81,8 @@ def test_the_image_accepts_and_makes_kerberos_logins(host, tmp_path):
     with host.call(lambda: Realm(tmp_path, address=host.ADDRESS)) as realm:
         realm.add("kafka/ringlog")
         client = realm.client(settings={"sasl.jaas.config": realm.jaas("alice", "/mnt/kerberos/alice.keytab")})
-        secret = host.volume("kerberos", {"krb5.conf": realm.config.read_text(), "client": client.read_text()})
-        for name in ("kafka", "alice"):
-            (secret / f"{name}.keytab").write_bytes(realm.keytab(name).read_bytes())
+        files = {"krb5.conf": realm.config, "client": client, **{f"{it}.keytab": realm.keytab(it) for it in ("kafka", "alice")}}
+        secret = host.volume("kerberos", {name: path.read_bytes() for name, path in files.items()})
         variables = {"KAFKA_LISTENERS": "SECURE://:9092", "KAFKA_ADVERTISED_LISTENERS": "SECURE://ringlog:9092",
                      "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "SECURE:SASL_PLAINTEXT", "KRB5_CONFIG": "/mnt/kerberos/krb5.conf",
                      "KAFKA_LISTENER_NAME_SECURE_GSSAPI_SASL_JAAS_CONFIG": realm.jaas("kafka/ringlog", "/mnt/kerberos/kafka.keytab")}

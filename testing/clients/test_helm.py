@@ -11,10 +11,11 @@ import types
 import needs
 import pytest
 from buckets import ACCESS_KEY, REGION, SECRET_KEY, Minio
-from charts import BACKUP, BUCKET, MUTUAL, OPEN, REGISTRY, SECURED, SINGLE, helm, render
+from charts import BACKUP, BUCKET, KERBEROS, MUTUAL, OPEN, REGISTRY, SECURED, SINGLE, helm, render
 from confluent_kafka import Producer
 from containers import Container, Host, put_files
 from ours import Running, wait_for
+from realms import Realm
 from secured import issue
 from traffic import Writer
 
@@ -99,13 +100,14 @@ class Pod(Container):
 
 
 @contextlib.contextmanager
-def installed(folder, values, status=0):
-    """Waits until `cluster status` exits with `status`."""
+def installed(folder, values, status=0, more_secrets=lambda _: {}):
+    """Waits until `cluster status` exits with `status`. `more_secrets` is called with the host."""
     resources = render(folder, values)
     secrets = {"certificate": certificate(folder), "console": {"token": TOKEN}, "backup": {"password": "s3cret-backup"},
                "bucket": {"access-key-id": "id", "secret-access-key": "s3cret-key"}, "minio": {"access-key-id": ACCESS_KEY, "secret-access-key": SECRET_KEY},
                "passwords": {"node-password": 's3cret "of\\ nodes,$x\n', "client-passwords": "s3cret-admin,s3cret-app"}}
     with Host(folder) as host:
+        secrets |= more_secrets(host)
         pods = [Pod(host, resources, secrets, n) for n in range(resources["StatefulSet", "ringlog"]["spec"]["replicas"])]
         for service in (it["spec"] for (kind, _), it in resources.items() if kind == "Service"):
             selected = [it for it in pods if service["selector"].items() <= it.labels.items()]
@@ -150,6 +152,32 @@ def test_a_single_pod_with_sasl_serves_a_group(tmp_path):
         assert host.kcat(f"{pod.name}:9092", "-P", "-t", "orders", settings=admin, stdin="one\n").returncode == 0
         assert host.kcat(f"{pod.name}:9092", "-G", "billing", "-c1", "-obeginning", "orders", settings=admin).stdout == "one\n"
         assert not pod.passes("/", 9644), "passwords would cross the network in the clear"
+
+
+def test_a_pod_accepts_kerberos_but_not_under_a_super_users_name(tmp_path, monkeypatch):
+    with contextlib.ExitStack() as stack:
+        realm = None
+
+        def start_realm(host):
+            nonlocal realm
+            realm = stack.enter_context(host.call(lambda: Realm(tmp_path)))
+            realm.add(f"kafka/ringlog-0.{DOMAIN}"), realm.add("admin")
+            return {"realm": {"krb5.conf": realm.config.read_text(), "keytab": realm.keytab("kafka").read_bytes()}}
+
+        host, [pod] = stack.enter_context(installed(tmp_path, KERBEROS, more_secrets=start_realm))
+        for name, value in realm.environment.items():
+            monkeypatch.setenv(name, value)
+        needs.sasl_module("gssapiv2", "libsasl2-modules-gssapi-mit")
+        pod.admin("topics create orders"), pod.admin("acls allow alice all --topic orders")
+
+        def kcat(user, *words, stdin=""):
+            host.call(lambda: realm.kinit(user))
+            settings = {"security.protocol": "SASL_SSL", "ssl.ca.location": tmp_path / "ca.pem", "sasl.kerberos.min.time.before.relogin": 0}
+            return host.kcat(f"{pod.name}:9092", *words, "-t", "orders", settings=settings, stdin=stdin)
+
+        assert kcat("alice", "-P", stdin="one\n").returncode == 0
+        assert kcat("alice", "-C", "-e").stdout == "one\n"
+        assert "invalid credentials" in kcat("admin", "-L").stderr
 
 
 def test_mtls_through_load_balancers_and_a_renewed_certificate(tmp_path):

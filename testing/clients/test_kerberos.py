@@ -1,8 +1,10 @@
 """Kerberos with a real KDC: clients and commands, errors that name their cause, floods, and clusters whose tickets expire."""
 import contextlib
+import fcntl
 import pathlib
 import re
 import resource
+import select
 import socket
 import struct
 import subprocess
@@ -48,8 +50,8 @@ def kerberize(cluster, realm, settings=None, between="CLEAR"):
     return cluster
 
 
-def single(realm, settings=None):
-    return kerberize(Cluster([Node(realm.folder, 1)], {"min.insync.replicas": 1, "offsets.topic.replication.factor": 1}), realm, settings)
+def single(realm, settings=None, **options):
+    return kerberize(Cluster([Node(realm.folder, 1)], {"min.insync.replicas": 1, "offsets.topic.replication.factor": 1}), realm, settings, **options)
 
 
 def three(realm, settings=None, **options):
@@ -112,10 +114,11 @@ def test_commands_take_credentials_from_every_source(realm, monkeypatch):
         realm.kinit("alice", "-c", str(realm.folder / "other"))
         cached = f'com.sun.security.auth.module.Krb5LoginModule required useTicketCache=true ticketCache="{realm.folder}/other";'
         topics(port, realm.client(settings={"sasl.jaas.config": cached}))
+        both = realm.client(settings={"sasl.jaas.config": realm.jaas("alice", "/no/such/keytab").replace("storeKey", "useTicketCache")})
+        assert re.search("cannot read the keytab /no/such/keytab: .* run kinit", topics(port, both, code=4))
         realm.kinit("alice")
         topics(port, realm.client(settings=bare))
-        both = realm.jaas("alice", "/no/such/keytab").replace("storeKey", "useTicketCache")
-        topics(port, realm.client(settings={"sasl.jaas.config": both}))
+        topics(port, both)
 
 
 def test_rules_give_the_principal_of_acls(realm):
@@ -145,6 +148,10 @@ def test_a_start_names_what_is_missing(realm, monkeypatch):
     member = three(realm, {ENTRY: realm.jaas("kafka/localhost").replace(SERVICE, "*")})[1]
     assert "needs a principal's name instead of *" in ours("start", member.file, code=1).err
 
+    for listener in ("CLEAR", "CONTROLLER"):
+        member = three(realm, {f"listener.name.{listener.lower()}.sasl.kerberos.principal.to.local.rules": "RULE:[1:$1]"})[1]
+        assert re.search(f"listener {listener}: .* principal {SERVICE} no user name", ours("start", member.file, code=1).err)
+
     other = realm.folder / "other.conf"
     with monkeypatch.context() as patch:
         patch.setenv("KAFKA_OPTS", "-Djava.security.krb5.realm=OTHER.TEST")
@@ -159,6 +166,13 @@ def test_a_start_names_what_is_missing(realm, monkeypatch):
     (realm.folder / "libgssapi_krb5.so.2").touch()
     monkeypatch.setenv("LD_LIBRARY_PATH", str(realm.folder))
     assert re.search("GSSAPI library, which cannot be loaded: .* Install libgssapi-krb5-2", refusal())
+
+
+def test_a_listener_for_clients_may_refuse_the_nodes_principal(realm):
+    with single(realm, {"listener.name.tls.sasl.kerberos.principal.to.local.rules": "RULE:[1:$1]"}) as cluster:
+        port = cluster.start()[1].tls
+        topics(port, realm.client(settings=over_tls(realm)))
+        assert "invalid credentials" in topics(port, realm.client("kafka/localhost", over_tls(realm)), code=4)
 
 
 def test_a_node_without_kerberos_does_not_load_the_library(tmp_path):
@@ -178,6 +192,12 @@ def test_a_failed_login_names_its_cause(realm):
         assert f"the ticket is for another service than {SERVICE}" in refusal({"sasl.kerberos.service.name": "other"})
         node.says(f"other/localhost@{REALM}")
         assert "cannot read the keytab /no/such/keytab" in refusal({"sasl.jaas.config": realm.jaas("alice", "/no/such/keytab")})
+        assert "only the first part" in topics(node.clear, realm.client(settings={"sasl.kerberos.service.name": SERVICE}), code=2)
+
+        realm.add("bob"), realm.kadmin("cpw", "-randkey", "bob")
+        for flag in ("-requires_preauth", "+requires_preauth"):
+            realm.kadmin("modprinc", flag, "bob")
+            assert f"the KDC has another key than FILE:{realm.keytab('bob')}" in refusal({"sasl.jaas.config": realm.jaas("bob")})
 
         # A ticket cache stores its machine's offset from the KDC's clock.
         realm.kinit("alice")
@@ -207,6 +227,23 @@ def test_a_replayed_login_is_refused_even_after_a_restart(realm):
             node.kill()
             cluster.start()
         assert (node.data / ".kerberos-replay-cache").exists()
+
+
+@pytest.mark.full
+def test_a_replay_cache_that_hangs_locks_no_client_out(realm):
+    """The library waits for the file's lock as it would for a disk."""
+    realm.kinit("alice")
+    with single(realm) as cluster, contextlib.ExitStack() as stack:
+        node = cluster.start()[1]
+        topics(node.clear, realm.client())
+        with open(node.data / ".kerberos-replay-cache", "r+b") as cache:
+            fcntl.lockf(cache, fcntl.LOCK_EX)
+            socks = [stack.enter_context(handshake(node.clear)) for _ in range(3)]
+            for sock in socks:
+                send_token(sock, Login().ticket)
+            wait_for(lambda: len(select.select(socks, [], [], 0)[0]) == 2, seconds=25)
+            topics(node.clear, realm.client())
+        assert all(isinstance(challenge(sock), bytes) for sock in socks)
 
 
 def test_only_a_complete_exchange_authenticates(realm):
@@ -511,3 +548,80 @@ def test_three_kerberized_kafkas_become_ringlogs_and_go_back(realm, monkeypatch)
         for topic in ("plain", "ledger"):
             cluster.settled(topic)
     assert [line for node in nodes for line in node.own_log.read_text().splitlines() if " ERROR " in line or "panicked" in line] == []
+
+
+@pytest.mark.parametrize("realm", [SHORT_TICKETS], indirect=True)
+@pytest.mark.parametrize("user, links", [("kafka", "tcp"), ("link", "tls"), ("link", "quic")])
+@pytest.mark.full
+def test_a_follower_region_logs_in_to_its_primary(realm, user, links):
+    """With the nodes' keytab, or with the link's own. Replication outlasts the tickets, and a switchover reverses it."""
+    realm.add("link")
+    settings = {"connections.max.reauth.ms": 3000, "super.users": f"User:kafka;User:alice;User:ANONYMOUS;User:{user}",
+                **({"region.sasl.jaas.config": realm.jaas("link")} if user == "link" else {}), **(over_quic(realm.folder) if links == "quic" else {})}
+    file = realm.client(settings=over_tls(realm) if links == "tls" else {})
+    east, west = (single(realm, settings, between="TLS" if links == "tls" else "CLEAR") for _ in range(2))
+
+    def address(region):
+        return f"localhost:{region[1].tls if links == 'tls' else region[1].clear}"
+
+    def in_west(*words, code=0):
+        return ours("region", *words, "-b", address(west), "--command-config", file, code=code)
+
+    def replicates(source, target, value):
+        assert source.write("t", [value]) == []
+        wait_for(lambda: target[1].knows("t") and target.read("t") == source.read("t"))
+
+    with east, west:
+        west[1].format(cluster_id="Ringlog_client_suite_Q")
+        east.start().create("t", 1, 1), west.start()
+        in_west("add", "--from", address(east), "--from-config", file)
+        replicates(east, west, b"first")
+
+        realm.rotate("kafka/localhost")
+        time.sleep(sum(SHORT_TICKETS.values()) + 1)
+        replicates(east, west, b"after the expiry")
+        assert (realm.issued("AS_REQ", "link") >= 2) == (user == "link")
+
+        # A follower that starts without the KDC catches up once that is back.
+        west[1].kill()
+        with realm.hanging():
+            west.start()
+            assert east.write("t", [b"without the KDC"]) == []
+        replicates(east, west, b"with the KDC")
+
+        assert b"the other region follows this one" in in_west("switchover", "--from-config", file).out
+        replicates(west, east, b"reversed")
+        assert east.read("t") == {0: [b"first", b"after the expiry", b"without the KDC", b"with the KDC", b"reversed"]}
+        assert not any("linked by TCP" in region[1].log.read_text() for region in (east, west))
+
+
+@pytest.mark.parametrize("fault, cause", [("rules", "invalid credentials"), ("account", "cannot log in to Kerberos"), ("hang", "KDC")])
+@pytest.mark.full
+def test_a_link_that_cannot_log_in_is_reported_and_causes_no_failover(realm, fault, cause):
+    realm.add("link/west")
+    east = single(realm, {"super.users": "User:kafka;User:alice;User:ANONYMOUS;User:link"})
+    with east, single(realm, {"region.sasl.jaas.config": realm.jaas("link/west")}) as west, contextlib.ExitStack() as stack:
+        west[1].format(cluster_id="Ringlog_client_suite_Q")
+        east.start().create("t", 1, 1), west.start()
+        ours("region", "add", "--from", f"localhost:{east[1].clear}", "--from-config", realm.client(), "-b", west[1].address)
+        wait_for(lambda: west[1].knows("t"))
+
+        west.kill()
+        if fault == "rules":
+            east.kill()
+            east[1].file.write_text(f"{east[1].file.read_text()}\nsasl.kerberos.principal.to.local.rules=RULE:[1:$1],RULE:[2:$1](kafka)\n")
+            east.start()
+        elif fault == "account":
+            realm.kadmin("modprinc", "-allow_tix", "link/west")
+        else:
+            stack.enter_context(realm.hanging())
+        west.start()
+
+        # Only the nodes reach the primary.
+        failover = ["region", "failover", "--from", f"localhost:{servers.free_port()}", "-b", west[1].address]
+        assert "its brokers reject them" in ours(*failover, code=1).err
+        wait_for(lambda: cause in ours("region", "status", "-b", west[1].address, code=None).out.decode())
+        assert "its brokers reject them" in ours(*failover, code=1).err
+
+        east.kill()
+        assert b"promoted" in ours(*failover).out

@@ -32,6 +32,8 @@ const HOSTS_MAX: usize = 4096;
 
 // The errors of RFC 4120, section 7.5.9.
 const UNKNOWN_SERVER: u8 = 7;
+const PREAUTH_FAILED: u8 = 24;
+const BAD_INTEGRITY: u8 = 31;
 const CLOCK_SKEW: u8 = 37;
 
 /// When and how tickets are renewed.
@@ -224,9 +226,24 @@ impl TicketSource {
         };
         let store = Vec::from_iter(cache.map(|name| ("ccache", name)).into_iter().chain([("client_keytab", keytab)]));
         library::load()?.acquire(principal, Usage::Initiate, &store).map_err(|error| match &self.entry {
+            Entry::Keytab(keytab) if matches!(error.protocol_code(), Some(PREAUTH_FAILED | BAD_INTEGRITY)) => format!(
+                "{} cannot log in to Kerberos: {error}; the KDC has another key than {}, so export a new keytab",
+                keytab.principal,
+                keytab.name()
+            ),
             Entry::Keytab(keytab) => format!("{} cannot log in to Kerberos: {}", keytab.principal, explained(&error)),
-            Entry::Cache { .. } => format!("the Kerberos ticket cache has no valid ticket; run kinit: {error}"),
+            Entry::Cache { .. } => {
+                self.after_keytab_error(&format!("the Kerberos ticket cache has no valid ticket; run kinit: {error}"))
+            }
         })
+    }
+
+    /// Puts the reason why a ticket cache stands in for a keytab before an error of that cache.
+    fn after_keytab_error(&self, why: &str) -> String {
+        match &self.entry {
+            Entry::Cache { keytab_error: Some(error), .. } => format!("{error}, and {why}"),
+            Entry::Cache { .. } | Entry::Keytab(_) => why.to_owned(),
+        }
     }
 
     fn cache(&self) -> Option<Arc<Cache>> {
@@ -269,7 +286,7 @@ impl TicketSource {
         let mut cache = Cache { name, is_own, created_at: now, renew_at: now, expires_at: now, is_suspect, services };
         let lifetime = self.open(cache.name.as_deref(), &keytab)?.lifetime;
         if lifetime.is_zero() {
-            return Err("the Kerberos ticket has expired; run kinit, and check the clock".to_owned());
+            return Err(self.after_keytab_error("the Kerberos ticket has expired; run kinit, and check the clock"));
         }
         let random = f64::from(crate::random::<1>()[0]) / 255.0;
         (cache.renew_at, cache.expires_at) = (now + self.renewal.delay(lifetime, random), now + lifetime);

@@ -15,6 +15,7 @@ pub mod keys;
 pub mod manifest;
 pub mod memory;
 pub mod past;
+pub mod relay;
 pub mod replica;
 pub mod request;
 pub mod restore;

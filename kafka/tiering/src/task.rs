@@ -5,6 +5,7 @@ use crate::audit::{Audit, Audited};
 use crate::backup::{Operation, Writer};
 use crate::history::{Renewal, Verdict};
 use crate::past::Window;
+use crate::relay::{RelayReply, RelayTask, Terms};
 use crate::replica::{BucketReplica, ReplicaRead};
 use crate::request::{Failure, RemotePartition, Response};
 use crate::summary::EpochStart;
@@ -16,6 +17,8 @@ use std::sync::Arc;
 pub enum Task {
     /// Returns [`Reply::Audited`].
     Audit(Audit),
+    /// Returns [`Reply::Relay`].
+    Relay(Terms, RelayTask),
     /// Returns [`Reply::History`].
     RenewHistory(Renewal),
     /// Finds what the bucket has of these partitions of one cluster. Returns [`Reply::Replicas`].
@@ -68,6 +71,8 @@ pub enum Task {
 pub enum Reply {
     /// That of the equivalent request.
     Response(Response),
+    /// That of a relay task.
+    Relay(RelayReply),
     /// What an audit has found.
     Audited(Audited),
     /// One for each partition of the request, in its order.

@@ -5,5 +5,6 @@
 pub mod acknowledgement;
 pub mod calls;
 pub mod fetch;
+pub mod relay;
 pub mod state;
 pub mod tags;

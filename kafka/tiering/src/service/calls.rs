@@ -96,6 +96,26 @@ impl Calls {
         Ok(version)
     }
 
+    /// One attempt at storing an immutable object, for a caller that has another way.
+    pub(super) async fn put_within(&self, key: &str, body: Bytes, timeout_ms: u64) -> Result<(), BucketError> {
+        let size_bytes = body.len() as u64;
+        self.attempt(self.bucket.put(key, body, Condition::None), &self.counters.put, timeout_ms).await?;
+        self.counters.uploaded_bytes.fetch_add(size_bytes, Relaxed);
+        Ok(())
+    }
+
+    /// The same for a read.
+    pub(super) async fn get_within(
+        &self,
+        key: &str,
+        range: Range<u64>,
+        timeout_ms: u64,
+    ) -> Result<Object, BucketError> {
+        let object = self.attempt(self.bucket.get(key, Some(range)), &self.counters.get, timeout_ms).await?;
+        self.counters.downloaded_bytes.fetch_add(object.bytes.len() as u64, Relaxed);
+        Ok(object)
+    }
+
     /// Waits until a write of `key` would be sent at once.
     pub(super) async fn wait_until_writable(&self, key: &str) {
         self.pacer.wait(&[key]).await;
@@ -166,6 +186,10 @@ impl Calls {
         self.clock.sleep_until(self.clock.now_ms().saturating_add(duration_ms))
     }
 
+    pub(super) fn now_ms(&self) -> u64 {
+        self.clock.now_ms()
+    }
+
     pub(super) fn random(&self) -> u64 {
         self.clock.random()
     }
@@ -176,7 +200,7 @@ impl Calls {
             Either::Left((result, _)) => result,
             Either::Right(_) => {
                 marks::reached!("tiering: a call timed out");
-                Err(BucketError::Unknown(format!("no response within {} s", timeout_ms / 1000)))
+                Err(BucketError::Unknown(format!("no response within {} s", (timeout_ms / 100) as f64 / 10.0)))
             }
         };
 

@@ -24,6 +24,7 @@ mod probe;
 mod purge;
 mod queue;
 mod read;
+mod relay;
 mod replica;
 mod restore;
 mod restore_journal;
@@ -72,6 +73,7 @@ pub struct Service(Rc<Inner>);
 struct Inner {
     calls: Calls,
     queues: Queues,
+    relay: relay::Relay,
 
     manifests: Lru<RemotePartition, Rc<Stored>>,
     manifest_loads: Loads<RemotePartition, Result<Rc<Stored>, Failure>>,
@@ -104,6 +106,7 @@ impl Service {
         Service(Rc::new(Inner {
             calls: Calls::new(bucket, clock, counters),
             queues: Queues::default(),
+            relay: relay::Relay::new(),
             manifests: Lru::new(MANIFEST_CACHE_BYTES),
             manifest_loads: Loads::new(),
             pages: Lru::new(PAGE_CACHE_BYTES),
@@ -164,6 +167,7 @@ impl Service {
         let inner = Rc::clone(&self.0);
         match task {
             Task::Audit(audit) => Box::pin(async move { Service(inner).audit(audit).await.map(Reply::Audited) }),
+            Task::Relay(terms, task) => Box::pin(async move { inner.relay(terms, task).await.map(Reply::Relay) }),
             Task::RenewHistory(renewal) => {
                 Box::pin(async move { inner.renew_history(&renewal).await.map(Reply::History) })
             }

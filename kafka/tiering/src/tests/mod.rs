@@ -8,6 +8,7 @@ mod journal;
 mod journal_windows;
 mod past;
 mod reads;
+mod relay;
 mod restore;
 mod restore_points;
 mod retention;

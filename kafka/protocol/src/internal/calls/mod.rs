@@ -12,6 +12,7 @@ pub mod clients;
 pub mod salts;
 pub mod strays;
 pub mod traffic;
+pub mod zones;
 
 #[cfg(test)]
 mod tests;
@@ -93,6 +94,8 @@ calls! {
     Tiers = "tiers", Route::Shard;
     /// Each topic's traffic: [`traffic::Request`] and [`traffic::Response`].
     Traffic = "traffic", Route::Shard;
+    /// The traffic between zones: [`zones::Request`] and [`zones::Response`].
+    Zones = "zones", Route::Shard;
 }
 
 impl PrivateCall {

@@ -17,7 +17,7 @@ fn keys(lines: &[&'static str]) -> Vec<Str<'static>> {
 #[test]
 fn each_call_has_its_own_released_name() {
     let names: Vec<&str> = PrivateCall::ALL.iter().map(|call| call.name()).collect();
-    assert_eq!(names.join(" "), "catalog clients salts report status balancer strays damage tiers traffic");
+    assert_eq!(names.join(" "), "catalog clients salts report status balancer strays damage tiers traffic zones");
 
     // Of two calls with one name, the second would be taken for the first.
     for &call in PrivateCall::ALL {
@@ -228,4 +228,16 @@ fn traffic_text() {
     let text = owned(&["4", "t 1 2 3"]);
     assert_eq!(response.encode(), text);
     assert_eq!(Response::decode(&text), response);
+}
+
+#[test]
+fn zones_text() {
+    use super::zones::{Fallback, Response, ZoneTraffic};
+    let traffic =
+        ZoneTraffic { cross_zone_bytes: 1, other_client_bytes: 2, uploaded_bytes: 3, micro_puts: 4, micro_gets: 5 };
+    let fallback = Some(Fallback { for_ms: 900, cause: "503 Slow Down".to_owned() });
+    let response = Response { shards: 4, fallback, topics: vec![("t".to_owned(), traffic)] };
+    let text = owned(&["shards 4", "fallback 900 503 Slow Down", "topic t 1 2 3 4 5"]);
+    assert_eq!(response.encode(), text);
+    assert_eq!(Response::decode(&[text, owned(&["later 1", "topic u 1"])].concat()), response);
 }

@@ -35,6 +35,7 @@ mod pattern;
 pub mod quota;
 pub mod random;
 mod region;
+mod relay;
 pub mod replication;
 pub mod request;
 pub mod serve;

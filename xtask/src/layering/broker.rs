@@ -10,7 +10,7 @@ pub(super) const SOURCES: &str = "kafka/broker/src";
 /// From the lowest layer up. `backup_stream` stands for `backup::stream`, which is below the partitions that feed it.
 const ORDER: &str = "io random limits pattern loggers log_dirs config memory store client quota settings \
     metadata cores counters request access replication backup_stream partition connections controller hand_back \
-    cluster coordinator share_state group txn share membership region backup fetcher serve internal compat testing";
+    cluster relay coordinator share_state group txn share membership region backup fetcher serve internal compat testing";
 
 /// Describes every path that points upward, and every module that has no layer.
 pub(super) fn check(root: &Path) -> Result<Vec<String>, String> {

@@ -49,6 +49,8 @@ pub(crate) enum Channel {
     Forwarding,
     /// Fetches of followers that are in the ISR, by fetcher id.
     InSync(u8),
+    /// The same for topics with `replication.path=bucket`, so that other topics do not wait behind a download.
+    Relayed(u8),
     /// Fetches of followers that are outside the ISR, by fetcher id. The leader serves them from disk.
     CatchingUp(u8),
     /// Fetches of followers that are subject to a replication quota.
@@ -87,12 +89,21 @@ pub(crate) enum Channel {
     RegionLocal,
     /// The controller's requests to its brokers for the checkpoints of a backup.
     Backup,
+    /// Batches and other writes that a broker in their client's zone forwards to their leader.
+    EntryProduces,
+    /// Other requests that such a broker forwards.
+    EntryQueries,
 }
 
 impl Channel {
     /// The WAN queue, if this channel fetches from another region.
     pub(crate) fn cross_region_queue(self) -> Option<Queue> {
         if let Channel::CrossRegion(queue) = self { Some(queue) } else { None }
+    }
+
+    /// Whether it has the fetches of followers that are in the ISR.
+    pub(crate) fn is_in_sync(self) -> bool {
+        matches!(self, Channel::InSync(_) | Channel::Relayed(_))
     }
 
     pub(crate) fn is_to_controllers(self) -> bool {
@@ -170,7 +181,9 @@ impl Call {
         let overlaps = |it: &&ApiVersion| {
             it.api_key == key as i16 && it.min_version <= versions.max && versions.min <= it.max_version
         };
-        let version = peer_versions.iter().find(overlaps)?.max_version.min(versions.max);
+        // A broker serves the Envelopes of other brokers, but does not list that API to clients.
+        let listed = peer_versions.iter().find(overlaps).map(|it| it.max_version.min(versions.max));
+        let version = listed.or((key == ApiKey::Envelope).then_some(versions.min))?;
         let request = InFlight { key, version, correlation_id };
         Some((request, request.frame(client_id, |w| encode(w, version)).ok()?))
     }

@@ -15,6 +15,7 @@ pub mod group;
 pub mod layers;
 pub mod legacy_clients;
 pub(crate) mod region;
+pub(crate) mod relay;
 pub(crate) mod remote;
 pub mod resource;
 pub(crate) mod schemas;

@@ -5,8 +5,8 @@
 
 use super::durability::DurabilityClass;
 use super::layers::Values;
-use super::schemas;
 use super::value::{InvalidValue, Kind, Rule, check};
+use super::{relay, schemas};
 
 /// How the value of a broker key becomes the value of a topic key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,13 +69,17 @@ pub struct TopicKey {
 
 /// The key of that name.
 pub fn find(name: &str) -> Option<&'static TopicKey> {
-    KEYS.iter().chain(SINCE_4_4).chain(SCHEMAS).chain([&INTERNAL_SEGMENT_BYTES]).find(|key| key.name == name)
+    KEYS.iter()
+        .chain(SINCE_4_4)
+        .chain(SCHEMAS)
+        .chain([&REPLICATION_PATH, &INTERNAL_SEGMENT_BYTES])
+        .find(|key| key.name == name)
 }
 
 /// The keys that DescribeConfigs lists for a topic with these overrides. Internal keys, those of 4.4 and those about
 /// schemas are listed only if they are set.
 pub(crate) fn described(overrides: &Values) -> impl Iterator<Item = &'static TopicKey> {
-    let optional = SINCE_4_4.iter().chain(SCHEMAS).chain([&INTERNAL_SEGMENT_BYTES]);
+    let optional = SINCE_4_4.iter().chain(SCHEMAS).chain([&REPLICATION_PATH, &INTERNAL_SEGMENT_BYTES]);
     KEYS.iter().chain(optional.filter(|key| overrides.contains_key(key.name)))
 }
 
@@ -163,6 +167,11 @@ pub const SCHEMAS: &[TopicKey] = &[
         .about("Set by the controller at an unclean election of the schema registry's topic."),
 ];
 
+/// It is described only where it is set.
+pub const REPLICATION_PATH: TopicKey = key(relay::PATH, Kind::String, Rule::OneOf(relay::PATHS), "direct").about(
+    "With \"bucket\", records cross zones through the bucket, which is cheaper and slower. Specific to Ringlog.",
+);
+
 pub(crate) const COMPRESSION_VALIDATE: &str = "compression.validate";
 
 /// Keys that Kafka does not have.
@@ -170,6 +179,7 @@ pub const OWN: &[&str] = &[
     COMPRESSION_VALIDATE,
     "durability",
     "mirror.source",
+    relay::PATH,
     schemas::KEY_VALIDATION,
     schemas::KEY_STRATEGY,
     schemas::VALUE_VALIDATION,

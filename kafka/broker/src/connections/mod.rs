@@ -54,6 +54,12 @@ pub(crate) struct Conn {
     pub(crate) follower_wait: FollowerWait,
     /// The peer has fetched as a follower or an observer.
     pub(crate) is_follower: bool,
+    /// When it was accepted, in monotonic milliseconds.
+    pub(crate) opened_ms: u64,
+    /// Its last Produce request for a topic with `replication.path=bucket` named a zone.
+    pub(crate) has_zone: bool,
+    /// Its next Produce request closes it (`relay::routes`).
+    pub(crate) is_fenced: bool,
     /// Set on a listener with SASL, and on any connection that is being rejected.
     pub(crate) auth: Option<Box<Authentication>>,
     /// Set once a quota exists, or the connection has been muted.
@@ -86,6 +92,9 @@ impl Conn {
             pending_heartbeat: None,
             follower_wait,
             is_follower: false,
+            opened_ms: 0,
+            has_zone: false,
+            is_fenced: false,
             auth: None,
             throttle: None,
             in_flight: VecDeque::new(),

@@ -81,7 +81,8 @@ impl FetchSender {
             // A replica outside the ISR does not serve consumers, which would wait there for records that the leader has.
             FetchSender::Consumer { .. } if !state.isr.contains(&this_broker) => Ok(FetchClient::LeaderOnlyConsumer),
             FetchSender::Consumer { ref rack } => {
-                let selects_by_rack = image.settings().cluster().selects_by_rack;
+                let selects_by_rack =
+                    image.settings().cluster().selects_by_rack || (!rack.is_empty() && image.is_relayed(topic));
                 let is_preferred_replica = |id: &i32| {
                     selects_by_rack && image.rack(this_broker) != Some(rack) && image.rack(*id) == Some(rack)
                 };

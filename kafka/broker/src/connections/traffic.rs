@@ -42,6 +42,8 @@ pub struct MovedState {
     pub(crate) software: Option<Box<(String, String)>>,
     pub(crate) client: Client,
     pub(crate) share_identity: Option<Origin>,
+    pub(crate) opened_ms: u64,
+    pub(crate) is_fenced: bool,
     /// The connection's fetch session, with its id.
     pub(crate) session: Option<(i32, Box<Session>)>,
 }

@@ -299,6 +299,8 @@ mod placement_tests;
 #[cfg(test)]
 mod policy_tests;
 #[cfg(test)]
+mod relay_tests;
+#[cfg(test)]
 mod schema_tests;
 #[cfg(test)]
 mod tests;

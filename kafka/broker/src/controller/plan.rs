@@ -21,6 +21,7 @@ mod reassign;
 pub(crate) mod rebuild;
 mod region;
 mod region_clients;
+mod relay;
 mod reports;
 mod restore;
 mod schemas;
@@ -239,6 +240,10 @@ impl Plan {
         let is_tiered = remote::is_requested(&configs);
         if is_tiered {
             self.check_enabling_tiering(&new.name, &configs)?;
+        }
+        // A restored topic and a follower region's copy keep the setting, also where it has no effect.
+        if policy == Policy::Enforced {
+            self.check_replication_path(&new.name, &Values::new(), &configs)?;
         }
         let assignments = self.assign(&new.layout)?;
         self.check_schema_settings(assignments.len(), &Values::new(), &configs)?;

@@ -84,7 +84,7 @@ impl<S: Storage> FetchRound<'_, '_, S> {
             return false;
         }
 
-        if matches!(channel, Channel::InSync(_))
+        if channel.is_in_sync()
             && fetcher.one_way_budget.0 > 0
             && self.cx.image.takes_one_way_acks(leader)
             && changed.iter().all(|key| exceeds_min_isr(self.cx.image, *key))

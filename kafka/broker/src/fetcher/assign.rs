@@ -106,7 +106,9 @@ impl Fetchers {
             self.fetcher_ids.assign(key, leader, cluster.fetchers_from(image.layers(), image.is_ringlog(leader)));
         let partition_epoch = AssignedEpoch::Partition(PartitionEpoch(state.partition_epoch));
         Some(if state.isr.contains(&me) {
-            ((leader, Channel::InSync(fetcher_id)), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
+            let is_relayed = image.is_relayed(topic) && image.is_worth_relaying_with(leader);
+            let channel = if is_relayed { Channel::Relayed(fetcher_id) } else { Channel::InSync(fetcher_id) };
+            ((leader, channel), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
         } else if topic.settings.follower_throttled_replicas.has(key.index, me)
             || image.is_throttled_by_balancer(state, me)
         {

@@ -13,11 +13,12 @@
 //! A partition's *position* is its entry in a Fetch request: the fetch offset, the epochs and the durable offset.
 //!
 //! `assign` gives each partition a fetcher, `plan` decides what a fetcher may request, `send` sends it, and `response` handles the result.
-//! `acknowledge` reports durable offsets ahead of the pipelined fetches.
+//! `acknowledge` reports durable offsets ahead of the pipelined fetches. `references` downloads what a leader has left out.
 
 mod acknowledge;
 mod assign;
 mod plan;
+mod references;
 pub(crate) mod repair;
 mod response;
 mod send;
@@ -32,6 +33,7 @@ use crate::partition::Partitions;
 use crate::partition::repair::RepairFetch;
 use crate::quota::Kind;
 use crate::region::Peer;
+use crate::relay::transfers::Transfers;
 use crate::replication::assignment::FetcherIds;
 use crate::replication::session::Positions;
 use crate::replication::throttle::Throttle;
@@ -95,13 +97,17 @@ pub(crate) struct Fetchers {
     throttle: Throttle,
     /// A fetch from the primary region has failed in a way that outdated metadata of that region may explain.
     needs_region_refresh: bool,
+    /// The bucket has not failed this shard lately.
+    accepts_references: bool,
+    /// The sum of all `Fetcher::held`.
+    held_count: usize,
 }
 
 impl Fetchers {
     /// Whether the leader of some in-sync replica of this shard has not responded for `for_ms`.
     pub(crate) fn has_silent_leader(&self, for_ms: u64, now_ms: u64) -> bool {
         self.by_key.iter().any(|((_, channel), fetcher)| {
-            matches!(channel, Channel::InSync(_))
+            channel.is_in_sync()
                 && !fetcher.partitions.is_empty()
                 && fetcher.awaiting_response_since_ms.is_some_and(|ms| now_ms >= ms + for_ms)
         })
@@ -115,7 +121,7 @@ impl Fetchers {
     /// Applies a metadata change that affects all partitions.
     pub(crate) fn apply_image(&mut self, old: &MetadataImage, new: &MetadataImage, now_ms: u64) {
         self.throttle.configure(new, Kind::ReplicationIn, now_ms);
-        self.needs_full_reassignment |= !new.has_same_members(old);
+        self.needs_full_reassignment |= !new.has_same_members(old) || new.supports_relay() != old.supports_relay();
     }
 
     /// Handles the response to a request of these fetchers, or its failure.
@@ -125,8 +131,14 @@ impl Fetchers {
         partitions: &mut Partitions<impl Storage>,
         call: FetchCall,
         outcome: &Outcome<impl Chunk>,
+        transfers: &mut Transfers,
         cluster: &ClusterSettings,
     ) {
+        if let FetchCall::Fetch { fetcher: key @ (_, Channel::Relayed(_)), sent_ms } = call
+            && self.hold_response(key, sent_ms, outcome, transfers)
+        {
+            return;
+        }
         match call {
             FetchCall::Fetch { fetcher, sent_ms } => match outcome.read(FetchResponse::decode) {
                 Ok(response) if response.error_code == ErrorCode::None.code() => {
@@ -180,6 +192,7 @@ impl Fetchers {
         }
 
         let mut round = FetchRound::new(cx, partitions, timer, &self.throttle, &changed_followers, cluster);
+        round.accepts_references = self.accepts_references;
         for (&key, fetcher) in &mut self.by_key {
             let (leader, channel) = key;
             match channel.cross_region_queue() {

@@ -4,6 +4,7 @@ use crate::connections::sender::QUIET_RACK;
 use crate::limits::{BULK_FETCHES_IN_FLIGHT_MAX, FETCH_BACKOFF_MS_MIN, FETCHES_IN_FLIGHT, QUIET_BYTES};
 use crate::replication::wan::{FetchLimits, Queue};
 use crate::settings::ClusterSettings;
+use protocol::internal::relay::FOLLOWER_RACK;
 use protocol::messages::fetch::FetchPartition;
 
 /// The kind of leader that a fetcher fetches from.
@@ -62,6 +63,8 @@ pub(super) struct FetchPlan {
     full_fetch_bytes_max: i32,
     /// The leader should respond whenever its high watermark advances, even without records.
     tracks_high_watermark: bool,
+    /// The leader may send the locations of batches in the bucket instead.
+    accepts_references: bool,
 }
 
 impl FetchPlan {
@@ -77,6 +80,7 @@ impl FetchPlan {
             full_fetch_bytes_max: config.response_bytes_max,
             // Each high watermark update costs a response, and matters only if consumers fetch from this follower.
             tracks_high_watermark: config.followers_serve_consumers,
+            accepts_references: false,
         };
         match source {
             Source::Ringlog => local,
@@ -100,6 +104,11 @@ impl FetchPlan {
         FetchPlan { in_flight_max: 1, incremental_bytes_max: bytes, full_fetch_bytes_max: bytes, ..self }
     }
 
+    /// For topics with `replication.path=bucket`, whose consumers fetch in their own zone.
+    pub(super) fn relayed(self, accepts_references: bool) -> FetchPlan {
+        FetchPlan { tracks_high_watermark: true, accepts_references, ..self }
+    }
+
     /// Allows one more fetch in flight.
     pub(super) fn with_spare_fetch(self) -> FetchPlan {
         FetchPlan { in_flight_max: self.in_flight_max + 1, ..self }
@@ -121,7 +130,11 @@ impl FetchPlan {
     }
 
     pub(super) fn rack_id(&self) -> &'static str {
-        if self.source == Source::Region(Queue::Quiet) { QUIET_RACK } else { "" }
+        match self.source {
+            Source::Region(Queue::Quiet) => QUIET_RACK,
+            Source::Ringlog if self.accepts_references => FOLLOWER_RACK,
+            _ => "",
+        }
     }
 
     /// Adjusts a replica's position for the source. Returns false if no fetch may be sent until the replica's whole log is durable.

@@ -34,6 +34,7 @@ pub(super) struct FetchRound<'a, 'cx, S: Storage> {
     pub(super) config: FetchConfig,
     pub(super) this_replica: ReplicaState,
     has_full_disk: bool,
+    pub(super) accepts_references: bool,
 }
 
 impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
@@ -49,7 +50,17 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
         let this_replica = ReplicaState { replica_id, replica_epoch: cx.image.broker_epoch(replica_id) };
         let has_full_disk = cx.image.health().has(DirHealth::Full);
         let config = FetchConfig::of(cluster);
-        FetchRound { cx, partitions, timer, throttle, changed_followers, config, this_replica, has_full_disk }
+        FetchRound {
+            cx,
+            partitions,
+            timer,
+            throttle,
+            changed_followers,
+            config,
+            this_replica,
+            has_full_disk,
+            accepts_references: false,
+        }
     }
 
     pub(super) fn is_ringlog(&self, broker: i32) -> bool {
@@ -65,7 +76,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
 
         // A Kafka leader's delayed fetch cannot be interrupted. A newly assigned partition is not fetched until it
         // ends, which delays that partition's acks=all produces. So the fetch is abandoned by closing its connection.
-        if matches!(channel, Channel::InSync(_))
+        if channel.is_in_sync()
             && fetcher.has_outdated_fetches()
             && fetcher.abandon_from_ms.is_some_and(|ms| self.timer.is_due(ms))
         {
@@ -90,7 +101,7 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
 
         // The leader has the progress of an in-sync replica from its own responses and from the acknowledgements.
         let may_omit_positions = self.timer.now_ms < fetcher.refresh_due_ms
-            && matches!(channel, Channel::InSync(_))
+            && channel.is_in_sync()
             && self.cx.image.takes_one_way_acks(leader);
         if may_omit_positions {
             while fetcher.can_pipeline(plan.in_flight_max) {
@@ -133,7 +144,11 @@ impl<'a, 'cx, S: Storage> FetchRound<'a, 'cx, S> {
     /// The plan for a leader of this cluster.
     fn local_plan(&self, source: Source, channel: Channel) -> FetchPlan {
         let plan = FetchPlan::new(source, &self.config);
-        if channel == Channel::Throttled { plan.throttled(self.throttle.fetch_bytes(self.timer.now_ms)) } else { plan }
+        match channel {
+            Channel::Throttled => plan.throttled(self.throttle.fetch_bytes(self.timer.now_ms)),
+            Channel::Relayed(_) => plan.relayed(self.accepts_references),
+            _ => plan,
+        }
     }
 
     /// Whether the fetcher has nothing in flight, and neither a backoff nor the throttle delays its next fetch.

@@ -1,6 +1,7 @@
 //! The state of one replica fetcher: its partitions, its fetch session, and whether its fetches in flight are still useful.
 
 use super::acknowledge::OneWayBudget;
+use super::references::HeldResponse;
 use crate::io::{BrokerEpoch, LeaderEpoch, PartitionEpoch, Timer};
 use crate::partition::Partitions;
 use crate::replication::session::FetchSessionHandler;
@@ -8,7 +9,7 @@ use crate::{PartitionKey, Storage};
 use protocol::messages::fetch::FetchPartition;
 use raft::Address;
 use rustc_hash::FxHashMap;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 /// Whether the fetches in flight still request what the fetcher needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,6 +52,8 @@ pub(super) struct Fetcher {
     /// When the first fetch since the last response was sent.
     pub(super) awaiting_response_since_ms: Option<u64>,
     pub(super) one_way_budget: OneWayBudget,
+    /// The responses that wait for a download, or behind one, oldest first.
+    pub(super) held: VecDeque<HeldResponse>,
 }
 
 impl Fetcher {

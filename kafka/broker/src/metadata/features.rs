@@ -42,6 +42,8 @@ pub(crate) const JOURNALED_CREATION_SINCE: i16 = 2;
 pub(crate) const TIERED_STORAGE_SINCE: i16 = 2;
 /// The first in which a cluster identifies its history in the bucket, and keeps earlier restore points.
 pub(crate) const HISTORY_SINCE: i16 = 3;
+/// The first in which topics may replicate through the bucket.
+pub(crate) const RELAY_SINCE: i16 = 3;
 /// A broker that supports this level keeps the generations of its log directories, whatever level is in force.
 pub(crate) const GENERATIONS_SINCE: i16 = 2;
 /// A cluster-wide default that the controller sets from an upgrade until [`RINGLOG_VERSION`] is finalized.

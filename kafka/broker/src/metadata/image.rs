@@ -14,6 +14,7 @@ mod history;
 mod id;
 mod members;
 mod records;
+mod relay;
 mod remote;
 mod shards;
 
@@ -36,8 +37,8 @@ pub use apply::ApplyError;
 pub(crate) use brokers::was_in_sync;
 pub use brokers::{LOST_DIRECTORY, UNASSIGNED_DIRECTORY, directory_of};
 pub use clients::{Clients, Token, acl_record, credential_record, quota_record};
-pub(crate) use diff::diff_of_shard;
 pub use diff::{Change, PartitionChange, diff};
+pub(crate) use diff::{changed_topics, diff_of_shard, removed_topics};
 pub(crate) use history::Absence;
 pub(crate) use id::incarnation_id;
 pub use id::{cluster_id, random_uuid};

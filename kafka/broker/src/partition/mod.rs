@@ -68,6 +68,7 @@ pub use crate::compat::partition::in_partition::*;
 pub use crate::io::PartitionKey;
 pub(crate) use produce::overtaking_error;
 pub use producers::{kafka_snapshot, snapshot, transactions};
+pub(crate) use replica::relayed::RelayedBatch;
 pub use stats::ReplicaState;
 
 use crate::io::{Now, Offset, ShardId};

@@ -3,8 +3,8 @@
 //! A handler splits a Kafka request into one [`PartitionRequest`] per partition. Each gets the [`PartitionResponse`]
 //! variant of the same name, addressed by a [`ReplyTo`].
 
-use super::PartitionKey;
 use super::producers::ActiveProducer;
+use super::{PartitionKey, RelayedBatch};
 use crate::io::{LeaderEpoch, ShardId};
 use crate::log_dirs::DirId;
 use crate::replication::repair::REPAIRING_REPLICA;
@@ -14,6 +14,7 @@ use protocol::batch::{AbortedTransaction, Marker};
 use protocol::internal::fetch::{FetchOffsets, OffsetFields};
 use protocol::messages::fetch::PartitionData;
 use std::sync::Arc;
+use tiering::relay::Location;
 
 pub(crate) use crate::replication::leader::ReplicaFetch;
 
@@ -98,6 +99,8 @@ pub(crate) struct ProduceParams<C> {
     pub(crate) txn_verification: Option<TxnVerification>,
     /// The log end offset that the writer expects: set by `ringlog mirror`, `ringlog restore` and the schema registry.
     pub(crate) expected_end_offset: Option<i64>,
+    /// Where the bucket has the bytes of `records` that follow the batch's header.
+    pub(crate) location: Option<Box<Location>>,
 }
 
 /// The check that a partition belongs to its producer's transaction, made before the transaction's first batch is appended (KIP-890).
@@ -270,6 +273,8 @@ pub(crate) struct FetchResult<C> {
     pub(crate) is_urgent: bool,
     /// Whole record batches.
     pub(crate) chunks: Vec<C>,
+    /// For a follower: the batches that it could download instead, in order. Not all need be among `chunks`.
+    pub(crate) relayed: Box<[RelayedBatch]>,
 }
 
 impl<C> FetchResult<C> {
@@ -299,6 +304,7 @@ impl<C: Chunk> FetchResult<C> {
             hint: FetchHint::None,
             is_urgent: false,
             chunks: Vec::new(),
+            relayed: Box::default(),
         }
     }
 

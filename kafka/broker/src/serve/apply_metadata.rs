@@ -101,6 +101,7 @@ impl<S: Storage> Broker<S> {
         self.partitions.bucket.apply_image(&self.image, self.now.mono_ms);
         self.partitions.apply_remote_settings(self.has_image.then_some(&*old), &self.image);
         self.apply_partition_changes(&old, changes);
+        self.relay.apply_image(self.has_image.then_some(&*old), &self.image, self.now.mono_ms);
 
         // Cluster-wide retention rules apply to unchanged partitions too.
         if self.has_image && Retention::of(&self.image) != Retention::of(&old) {

@@ -16,6 +16,7 @@ use crate::metadata::{CoordinatorType, MetadataImage};
 use crate::partition::Partitions;
 use crate::partition::producers::memory::ProducerMemory;
 use crate::partition::request::RoutedResponse;
+use crate::relay::Relay;
 use crate::request::Header;
 use crate::serve::cluster::Cluster;
 use crate::serve::connections::connection_context;
@@ -99,6 +100,8 @@ pub struct Broker<S: Storage> {
 
     pub(crate) controller_host: ControllerHost<S::Chunk>,
     pub(crate) cluster: Cluster<S::Chunk>,
+    /// Replication through the bucket.
+    pub(crate) relay: Relay<S::Chunk>,
     pub(crate) log_dirs: LogDirs,
     pub(super) strays: StrayRequests,
 
@@ -164,6 +167,7 @@ impl<S: Storage> Broker<S> {
             strays: StrayRequests::default(),
             controller_host: ControllerHost::new(settings.loggers.clone()),
             cluster: Cluster::new(&settings),
+            relay: Relay::new(),
             effects: VecDeque::new(),
             responses: ResponseBuffer::default(),
             settings,
@@ -188,6 +192,7 @@ impl<S: Storage> Broker<S> {
             Input::Opened { conn, client } => {
                 let quorum_epoch = self.quorum().map(|quorum| quorum.leader().epoch);
                 self.connections.open(connection_context!(self), conn, client, quorum_epoch);
+                self.connections.by_id.entry(conn).and_modify(|it| it.opened_ms = now.mono_ms);
             }
             Input::Migrated { conn, state } => {
                 self.connections.attach(connection_context!(self), &mut self.fetch_sessions, conn, state)
@@ -274,8 +279,8 @@ impl<S: Storage> Broker<S> {
     pub fn detach_connection(&mut self, conn: ConnId) -> Option<MovedState> {
         let connection = self.connections.remove(conn)?;
         let session = connection.session.and_then(|id| Some((id, Box::new(self.fetch_sessions.take_for_move(id)?))));
-        let Conn { client, auth, software, share_identity, .. } = connection;
-        Some(MovedState { client, session, auth, software, share_identity })
+        let Conn { client, auth, software, share_identity, opened_ms, is_fenced, .. } = connection;
+        Some(MovedState { client, session, auth, software, share_identity, opened_ms, is_fenced })
     }
 
     /// Counts a connection's traffic to the partitions of `owner`. If one other shard gets nearly all of it, the
@@ -343,6 +348,7 @@ impl<S: Storage> Broker<S> {
             self.connections.timers.remove(&(ms, conn));
         }
         self.cancel_fetches(conn);
+        self.close_relayed(conn);
 
         // The connection may have carried a broker's heartbeats to the controller.
         if let Some(controller) = self.controller_host.controller() {

@@ -57,6 +57,8 @@ impl Connections {
             auth: state.auth,
             software: state.software,
             share_identity: state.share_identity,
+            opened_ms: state.opened_ms,
+            is_fenced: state.is_fenced,
             ..Conn::new(state.client)
         };
 

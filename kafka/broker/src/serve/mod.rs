@@ -13,7 +13,7 @@
 //! | Connections | `connections`, `authentication`, `kerberos_logins`, `scram_users`, `throttle` |
 //! | Coordinators | `coordinators`, `groups`, `transactions`, `share_state`, `queries` |
 //! | Metadata | `controller_host` changes it; `apply_metadata` applies it to this shard |
-//! | Other nodes | `cluster` drives the quorum, forwarding and the replica fetchers |
+//! | Other nodes | `cluster` drives the quorum, forwarding and the replica fetchers; `relay` sends records through the bucket |
 
 pub(crate) mod admin_log;
 pub mod api;
@@ -47,6 +47,7 @@ pub(crate) mod pending_produces;
 pub(crate) mod pending_requests;
 mod producer_ids;
 mod queries;
+mod relay;
 mod remote;
 mod respond;
 pub(crate) mod response_buffer;

@@ -17,6 +17,7 @@ use crate::partition::PartitionKey;
 use crate::partition::request::{
     FetchParams, FetchResult, PartitionRequest, PartitionResponse, ReplyTo, RoutedRequest,
 };
+use crate::relay::inbound;
 use crate::request::Header;
 use crate::serve::host::Effect;
 use crate::serve::shard_message::ShardMessage;
@@ -349,7 +350,8 @@ impl<S: Storage> Broker<S> {
         };
 
         let id = self.pending_requests.insert(pending);
-        self.send_to_shards(id, parts.requests);
+        let own = if self.relay.is_active { self.relay_queries(id, parts.requests) } else { parts.requests };
+        self.send_to_shards(id, own);
         if missing == 0 && self.pending_requests.check_complete(id) {
             self.complete_request(id);
         }
@@ -425,6 +427,10 @@ impl<S: Storage> Broker<S> {
             );
         }
 
+        if inbound::SLOTS.contains(&reply_to.slot) {
+            return self.handle_forwarded_result(reply_to, response);
+        }
+
         // The broker also makes partition requests of its own, for share groups and transaction markers.
         if matches!(reply_to.slot, leader::SLOT | dead_letters::SLOT) {
             return self.handle_share_log_read(reply_to, response);
@@ -446,8 +452,16 @@ impl<S: Storage> Broker<S> {
             && let Some(pending) = self.pending_requests.get(reply_to.request_id)
         {
             self.note_traffic(pending.origin, from, fetched.size_bytes());
+            if fetched.code == ErrorCode::NotLeaderOrFollower && self.relay_refused_fetch(reply_to) {
+                return;
+            }
         }
+        self.store_partition_response(reply_to, response);
+    }
 
+    /// Gives a pending request one of its results, which may complete it.
+    #[inline]
+    pub(super) fn store_partition_response(&mut self, reply_to: ReplyTo, response: PartitionResponse<S::Chunk>) {
         if self.pending_requests.store_response(reply_to, response) {
             self.complete_request(reply_to.request_id);
         }

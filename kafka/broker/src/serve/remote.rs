@@ -3,6 +3,7 @@
 use crate::Broker;
 use crate::io::Now;
 use crate::partition::remote::{RemoteLimits, RemoteStats};
+use crate::relay::transfers::TICKET_BIT;
 use crate::store::Storage;
 use tiering::request::{Failure, Members, Request, Response};
 use tiering::task::{Reply, Task};
@@ -17,7 +18,7 @@ impl<S: Storage> Broker<S> {
     /// As [`Broker::poll_remote_request`], for tasks.
     #[doc(hidden)]
     pub fn poll_remote_task(&mut self) -> Option<(u64, Task)> {
-        self.partitions.bucket.poll_task()
+        self.partitions.bucket.poll_task().or_else(|| self.relay.transfers.poll_task())
     }
 
     /// The brokers that must share this node's bucket, or `None` if the metadata has not changed since the last call.
@@ -41,6 +42,11 @@ impl<S: Storage> Broker<S> {
     #[doc(hidden)]
     pub fn handle_remote_reply(&mut self, ticket: u64, result: Result<Reply, Failure>, now: Now) {
         let now = self.begin_input(now);
+        if ticket & TICKET_BIT != 0 {
+            self.relay.transfers.handle_reply(ticket, result, self.settings.node_id, now.mono_ms);
+            self.cluster.wake_ms = 0;
+            return self.finish_input();
+        }
         self.pass_remote_reply(now, ticket, result);
         self.drain_partitions();
         self.finish_input();

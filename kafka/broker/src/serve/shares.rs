@@ -120,6 +120,7 @@ impl<S: Storage> Broker<S> {
             ShareMessage::Acquire(visit) => self.with_share_leader(|it, cx| it.handle_acquire(cx, visit)),
             ShareMessage::Cancel(id) => self.with_share_leader(|it, cx| it.handle_cancel(cx, (from, id))),
 
+            ShareMessage::StopSteering(id) => _ = self.relay.zones.exempt(id, self.now.mono_ms),
             ShareMessage::CreateDeadLetterTopic(name) => {
                 self.request_topics(&[name], dead_letters::TOPIC_CONFIGS, None)
             }
@@ -141,6 +142,7 @@ impl<S: Storage> Broker<S> {
                     may_be_message_set: false,
                     txn_verification: None,
                     expected_end_offset: None,
+                    location: None,
                 };
                 let owner = self.image.owner(target.topic, target.index, self.shard_count);
                 self.send_to_shards(

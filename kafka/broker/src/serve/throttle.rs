@@ -67,7 +67,8 @@ impl Connections {
         }
 
         // The longer of the two delays applies. The request quota's delay is capped at one sample window.
-        throttle.is_exempt = throttle.request.is_none() || is_exempt(request);
+        let is_forwarded = conn.is_follower && request.header.key == ApiKey::Envelope;
+        throttle.is_exempt = throttle.request.is_none() || is_forwarded || is_exempt(request);
         let byte_rate_ms = throttle
             .produce
             .as_ref()

@@ -24,6 +24,8 @@ pub(crate) enum ShareMessage<C> {
     Response(Box<ShareRequest>, Result<ShareResponse<C>, Failure>),
     /// To every shard: see [`ShareRequest::connection`].
     Disconnected(Origin),
+    /// To every shard: Metadata must name the true leaders to this member.
+    StopSteering(crate::relay::zones::CallerId),
 
     Acknowledge {
         ticket: ReplyTo,

@@ -64,7 +64,7 @@ fn tables() -> String {
         "Topics",
         "A topic without an override inherits the first broker key that is set.",
         &["key", "default", "broker key", "what it does"],
-        topic::KEYS.iter().chain(topic::SINCE_4_4).chain(topic::SCHEMAS).map(|key| {
+        topic::KEYS.iter().chain(topic::SINCE_4_4).chain(topic::SCHEMAS).chain([&topic::REPLICATION_PATH]).map(|key| {
             let synonyms: Vec<String> = key.synonyms.iter().map(|synonym| code(synonym.key)).collect();
             vec![code(key.name), code(key.default), synonyms.join(", "), key.doc.to_owned()]
         }),

@@ -55,6 +55,7 @@ impl<C> From<Fetched<C>> for FetchResult<C> {
             hint: old.preferred_replica.into(),
             is_urgent: old.is_urgent,
             chunks: old.pieces,
+            relayed: Box::default(),
         }
     }
 }
@@ -102,6 +103,7 @@ impl<C> From<ProduceAsk<C>> for ProduceParams<C> {
             may_be_message_set,
             txn_verification,
             expected_end_offset: mirror_at,
+            location: None,
         }
     }
 }

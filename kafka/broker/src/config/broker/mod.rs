@@ -190,6 +190,7 @@ pub fn classify(name: &str, value: &str) -> Result<SettingStatus, InvalidValue> 
     }
     check(name, key.kind, key.rule, value)?;
     super::topic_policy::validate(name, value)?;
+    super::relay::validate(name, value)?;
     Ok(match key.fate {
         KeySupport::Used => SettingStatus::Used,
         KeySupport::Notice(why) => SettingStatus::Notice(why),

@@ -65,11 +65,11 @@ fn every_expected_key_is_there_once() {
         assert_eq!(keys().filter(|key| key.name == name).count(), 1, "{name}");
     }
     assert_eq!(GOLDEN.split_whitespace().count(), 195);
-    assert_eq!(keys().count(), 462, "Kafka 4.4.0's public keys and ours");
+    assert_eq!(keys().count(), 466, "Kafka 4.4.0's public keys and ours");
     let mut names: Vec<&str> = keys().map(|key| key.name).collect();
     names.sort_unstable();
     names.dedup();
-    assert_eq!(names.len(), 462, "no key twice");
+    assert_eq!(names.len(), 466, "no key twice");
 }
 
 #[test]

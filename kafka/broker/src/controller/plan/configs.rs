@@ -101,6 +101,7 @@ impl Plan {
         }
         if let Some(topic) = self.image.topic(&name).filter(|_| kind == ResourceType::Topic) {
             self.check_schema_settings(topic.partitions.len(), &before, &after)?;
+            self.check_replication_path(&name, &before, &after)?;
             self.check_policy_for_configs(&name, Some(&before), &after)?;
         }
         if kind == ResourceType::Group {

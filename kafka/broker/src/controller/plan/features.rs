@@ -127,7 +127,7 @@ impl Plan {
     fn check_move(&self, name: &str, level: i16, direction: Direction) -> Result<(), String> {
         let in_use = || {
             let reason = self.tiering_prevents_level(level).or_else(|| self.schemas_prevent_level(level));
-            reason.or_else(|| self.history_prevents_level(level))
+            reason.or_else(|| self.history_prevents_level(level)).or_else(|| self.relay_prevents_level(level))
         };
         if let Some(reason) = (name == RINGLOG_VERSION).then(in_use).flatten() {
             return Err(reason);

@@ -1,6 +1,7 @@
 //! Computes the partition changes between two images.
 
 use super::{MetadataImage, TopicImage};
+use crate::config::relay;
 use crate::config::remote::EVER_TIERED;
 use crate::config::schemas::SchemaRules;
 use crate::config::topic::{COMPRESSION_VALIDATE, MAX_DECOMPRESSED_MESSAGE_BYTES};
@@ -46,7 +47,7 @@ pub(crate) fn diff_of_shard(
 }
 
 /// The topics that only `old` has.
-pub(super) fn removed_topics<'a>(
+pub(crate) fn removed_topics<'a>(
     old: &'a MetadataImage,
     new: &MetadataImage,
 ) -> impl Iterator<Item = &'a Arc<TopicImage>> {
@@ -54,7 +55,7 @@ pub(super) fn removed_topics<'a>(
 }
 
 /// The topics of `new` that may have changed, each paired with its version in `old`.
-pub(super) fn changed_topics<'a>(
+pub(crate) fn changed_topics<'a>(
     old: &'a MetadataImage,
     new: &'a MetadataImage,
 ) -> impl Iterator<Item = (Option<&'a Arc<TopicImage>>, &'a Arc<TopicImage>)> {
@@ -71,11 +72,12 @@ pub(super) fn changed_topics<'a>(
 }
 
 /// The overrides that are not among a topic's typed settings.
-fn untyped_overrides(topic: &TopicImage) -> [Option<&String>; 5] {
+fn untyped_overrides(topic: &TopicImage) -> [Option<&String>; 6] {
     [
         MAX_DECOMPRESSED_MESSAGE_BYTES.name,
         COMPRESSION_VALIDATE,
         EVER_TIERED,
+        relay::PATH,
         "remote.copy.lag.bytes",
         "remote.copy.lag.ms",
     ]

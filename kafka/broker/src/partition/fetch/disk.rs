@@ -18,7 +18,7 @@ pub(in crate::partition) enum DiskRead<C> {
         key: PartitionKey,
         params: FetchParams,
         /// Complete except for its records.
-        result: FetchResult<C>,
+        result: Box<FetchResult<C>>,
         /// See [`Broker::must_not_wait_for_memory`](crate::Broker::must_not_wait_for_memory).
         must_not_wait_for_memory: bool,
     },
@@ -122,7 +122,7 @@ impl<S: Storage> Partitions<S> {
         let read = read.inspect_err(|fault| self.disk_reads.log_error(fault, self.now_ms));
         match self.disk_reads.in_flight.remove(&ticket) {
             Some(DiskRead::Fetch { reply_to, key, params, result, .. }) => {
-                self.complete_fetch_from_disk(reply_to, key, &params, result, read);
+                self.complete_fetch_from_disk(reply_to, key, &params, *result, read);
             }
             Some(DiskRead::ListOffsets { reply_to, key, params, from }) => {
                 self.continue_timestamp_search(reply_to, key, &params, from, read);

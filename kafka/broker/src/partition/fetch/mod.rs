@@ -138,7 +138,13 @@ impl<S: Storage> Partitions<S> {
                 self.start_disk_read(
                     log,
                     range,
-                    DiskRead::Fetch { reply_to, key, params: *params, result, must_not_wait_for_memory },
+                    DiskRead::Fetch {
+                        reply_to,
+                        key,
+                        params: *params,
+                        result: Box::new(result),
+                        must_not_wait_for_memory,
+                    },
                 );
             }
             Err(code) => {

@@ -30,7 +30,7 @@ pub(super) fn read_records<S: Storage>(
 
     // A client whose log has diverged gets no records, because it must truncate first. If its fetch offset is below the
     // log start offset, it gets an error instead of the diverging epoch.
-    let result = result_without_records(store, partition, params);
+    let mut result = result_without_records(store, partition, params);
     if result.diverging_epoch.is_some() && offset >= offsets.log_start() {
         return Ok(LogRead::Done(result));
     }
@@ -77,6 +77,11 @@ pub(super) fn read_records<S: Storage>(
     }
     if let Location::Remote(_) = location {
         return Ok(LogRead::Remote(range, result));
+    }
+    if let Some(relayed) = &partition.relayed
+        && params.is_from_follower()
+    {
+        result.relayed = relayed.within(from, range.max_bytes);
     }
     read_range(store, partition, params, range, result)
 }
@@ -184,6 +189,7 @@ fn result_without_records<S: Storage>(
         hint: data_loss_epoch.map_or(FetchHint::None, FetchHint::DataLossEpoch),
         is_urgent: matches!(params.client, FetchClient::Follower(fetch) if fetch.high_watermark < high_watermark),
         chunks: Vec::new(),
+        relayed: Box::default(),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::partition::legacy::convert::{UpConverted, up_convert};
 use crate::partition::producers::{BatchSequence, RetainedBatch, SequenceError};
 use crate::partition::replica::Partition;
 use crate::partition::request::{Acks, ProduceError, ProduceParams, ProduceResult, ReplyTo, TxnVerification};
-use crate::partition::{PartitionKey, Partitions};
+use crate::partition::{PartitionKey, Partitions, RelayedBatch};
 use crate::store::{AppendError, BatchMetadata, Shortage, Storage};
 use protocol::ErrorCode;
 use protocol::batch::NO_TIMESTAMP;
@@ -118,9 +118,18 @@ impl<S: Storage> Partitions<S> {
             self.followers_to_wake.insert(key);
         }
 
+        // Storage may take the records over, so they are compared first.
+        let relayed = params.location.as_ref().and_then(|location| {
+            let position = (partition.offsets.log_end(), partition.metadata.leader_epoch());
+            RelayedBatch::of(&params.records, info.rewritten.as_deref(), **location, position)
+        });
+
         let total = &mut self.counters.appended;
         match append_as_leader(&mut self.store, partition, &mut params.records, &info, total, now.wall_ms) {
             Ok(result) => {
+                if let Some(batch) = relayed {
+                    partition.relayed.get_or_insert_default().push(batch, partition.offsets.high_watermark());
+                }
                 let end = partition.offsets.log_end();
                 self.appends.acknowledge_or_delay(partition, reply_to, params.acks, end, result);
                 Ok(Attempt::Done)

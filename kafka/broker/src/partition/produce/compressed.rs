@@ -6,9 +6,10 @@
 use crate::config::topic::{COMPRESSION_VALIDATE, MAX_DECOMPRESSED_MESSAGE_BYTES};
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::produce::validate::AppendRules;
-use crate::partition::request::ProduceError;
+use crate::partition::request::{ProduceError, ProduceParams};
+use crate::store::Chunk;
 use protocol::ErrorCode;
-use protocol::batch::{BatchView, Depth, Limits};
+use protocol::batch::{BatchView, Depth, Limits, ProduceRules, recompress, validate_produce};
 use protocol::compress::{Codec, Decoder};
 use std::io::{self, BufReader, Read};
 
@@ -46,6 +47,28 @@ impl CompressedBatchRules {
             self.skips_record_validation && BatchView::parse(records).is_ok_and(|it| is_stored_as_is(&it.0, rules));
         if is_trusted { Depth::Shallow } else { Depth::Deep }
     }
+}
+
+/// The batch in the topic's `compression.type`, if its leader would otherwise rebuild it, and so could not use its upload.
+/// `None` too if anything is wrong with it: the leader reports that.
+pub(crate) fn recompress_before_upload<C: Chunk>(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    params: &ProduceParams<C>,
+) -> Option<Vec<u8>> {
+    let rules = AppendRules::of(&topic.settings);
+    let (codec, level) = rules.codec.filter(|_| !params.may_be_message_set && params.expected_end_offset.is_none())?;
+    // The limit on a record depends on the producer's codec.
+    if BatchView::parse(&params.records).ok()?.0.codec() == codec
+        || CompressedBatchRules::of(image, topic).record_bytes_max.is_some()
+    {
+        return None;
+    }
+    let checks =
+        ProduceRules { zstd_allowed: params.zstd_allowed, ..ProduceRules::new(rules.batch_bytes_max, Depth::Deep) };
+    let valid = validate_produce(&params.records, &checks).ok()?;
+    let limits = Limits::for_batches_of(rules.batch_bytes_max);
+    recompress(&valid.batch, codec, level, valid.max_timestamp, rules.batch_bytes_max, &limits).ok()
 }
 
 /// Whether `batch` can be stored without decompressing it: it needs no recompression, the topic is not compacted, and

@@ -187,6 +187,11 @@ impl BucketLink {
         !self.replicas.is_empty() && self.settings.has_bucket
     }
 
+    /// Whether the relay may write or sweep. It does not begin a history, but a copy of the cluster changes nothing.
+    pub(crate) fn admits_relay(&self) -> bool {
+        self.settings.has_bucket && self.gate.admits(Need::HistoryIfBegun)
+    }
+
     /// The time at which an object leaves the latest state. A clock that is behind must not shorten its window.
     pub(in crate::partition) fn removal_time_ms(&self, wall_ms: i64) -> i64 {
         self.window_clock_ms.map_or(wall_ms, |clock_ms| clock_ms.max(wall_ms))

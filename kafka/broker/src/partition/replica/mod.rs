@@ -5,6 +5,7 @@ pub(super) mod locate;
 pub(super) mod metadata;
 pub(super) mod offsets;
 pub(super) mod purgatory;
+pub(super) mod relayed;
 pub(super) mod snapshots;
 pub(super) mod status;
 
@@ -27,6 +28,7 @@ use offsets::ReplicaOffsets;
 use protocol::ErrorCode;
 use protocol::batch::ProducerBatch;
 use purgatory::Purgatory;
+use relayed::RelayedBatches;
 use snapshots::ProducerSnapshots;
 use status::{Health, ReplicaStatus, Role};
 use std::sync::Arc;
@@ -57,6 +59,8 @@ pub(crate) struct Partition<C> {
     pub(super) region: RegionState,
     /// The state of tiered storage (KIP-405).
     pub(super) remote: Option<Box<RemoteLog>>,
+    /// Present once this replica has appended a batch that is also in the bucket.
+    pub(super) relayed: Option<Box<RelayedBatches>>,
     /// What producers have appended, for metrics.
     pub(super) appended: Appended,
 }
@@ -88,6 +92,7 @@ impl<C> Partition<C> {
             repair: RepairState::default(),
             region: RegionState::default(),
             remote: None,
+            relayed: None,
             appended: Appended::default(),
         }
     }

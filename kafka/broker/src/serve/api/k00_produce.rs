@@ -3,6 +3,7 @@
 //!
 //! A request is decoded into a [`PendingProduce`], and each partition's records go to the shard that owns the
 //! partition, which validates and appends them (`partition::produce`). `response` collects the results and responds.
+//! With `replication.path=bucket` they first wait for their upload, and may go to another broker (`relay`).
 //! Records are borrowed from the request frame all the way to storage.
 //!
 //! Behaviour: each partition succeeds or fails independently. The response waits until the records are durable, as the
@@ -101,7 +102,7 @@ pub(crate) fn log_for_in_place_receive<S: Storage>(
         TopicRef::Name(name) => access.topic_ref(name),
         TopicRef::Id(id) => access.topic_ref_by_id(*id),
     };
-    let topic = topic.ok().filter(|topic| !topic.internal)?;
+    let topic = topic.ok().filter(|topic| !topic.internal && !broker.relay.routes.is_relayed(topic.id))?;
     let (owner, key) = broker.locate(topic, index).ok()?;
     if owner == broker.shard { broker.partitions.log_for_in_place_receive(&key, bytes) } else { None }
 }
@@ -148,6 +149,12 @@ fn produce<S: Storage>(
     }
 
     route(broker, request, request_error, &mut pending);
+    if broker.relay.is_active
+        && let Err(reason) = check_not_fenced(broker, request, &pending, acks)
+    {
+        broker.pending_produces.release(pending);
+        return Err(reason);
+    }
     if pending.waiting_count < pending.statuses.len() || !broker.partitions.early_batches.is_empty() {
         reject_overtaking_batches(broker, request, &mut pending, split_records.as_deref());
     }
@@ -160,6 +167,22 @@ fn produce<S: Storage>(
         broker.pending_produces.insert(pending);
     }
     Ok(())
+}
+
+/// A producer without acknowledgements never retries, so nothing can overtake a retry.
+#[inline(never)]
+fn check_not_fenced<S: Storage>(
+    broker: &mut Broker<S>,
+    request: &Request<S::Chunk>,
+    pending: &PendingProduce,
+    acks: Acks,
+) -> Result<(), Disconnect> {
+    let keys = pending.body.topics().iter().zip(&pending.topic_ids).flat_map(|(requested, &topic)| {
+        pending.body.partitions()[requested.partitions.clone()]
+            .iter()
+            .map(move |it| PartitionKey { topic, index: it.index })
+    });
+    if acks == Acks::None { Ok(()) } else { broker.check_not_fenced(request, keys) }
 }
 
 fn has_transactional_batch(decoded: &FlatProduce, body: &[u8], split_records: Option<&[u8]>) -> bool {
@@ -260,19 +283,25 @@ fn append_or_forward<S: Storage>(
             let ProduceStatus::Waiting(owner) = pending.statuses[slot] else { continue };
             let partition = &pending.body.partitions()[slot];
             let in_frame = request.body + partition.records.start..request.body + partition.records.end;
-            let params = ProduceParams {
+            let mut params = ProduceParams {
                 records: split_records.take().unwrap_or_else(|| request.frame.slice(in_frame)),
                 acks,
                 zstd_allowed: pending.version >= ZSTD_SINCE,
                 may_be_message_set: pending.version < PRODUCE_BATCHES_SINCE,
                 txn_verification: txn_verification.cloned(),
                 expected_end_offset: partition.expected_end_offset(),
+                location: None,
             };
+            let (key, slot) = (PartitionKey { topic, index: partition.index }, slot as u32);
+            if broker.relay.is_active {
+                let reply_to = ReplyTo { shard: broker.shard, request_id: pending.id, slot };
+                let Some(not_queued) = broker.relay_produce(request, reply_to, key, params) else { continue };
+                params = not_queued;
+            }
             if broker.settings.core_connection_moves {
                 broker.note_traffic(request.origin, owner, params.records.len());
             }
 
-            let (key, slot) = (PartitionKey { topic, index: partition.index }, slot as u32);
             if owner == broker.shard {
                 broker.partitions.produce(
                     broker.now,

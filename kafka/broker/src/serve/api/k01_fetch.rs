@@ -46,6 +46,7 @@ mod observer;
 mod response;
 mod session;
 mod split;
+mod zones;
 
 pub(crate) use delayed::DelayedFetch;
 pub(crate) use response::finish;
@@ -56,6 +57,7 @@ use crate::serve::pending_requests::RequestKind;
 use crate::{Broker, Origin, Storage};
 use protocol::ErrorCode;
 use protocol::internal::acknowledgement::is_acknowledgement;
+use protocol::internal::relay::FOLLOWER_RACK;
 use protocol::messages::FetchRequest;
 use session::SessionUse;
 use smallvec::SmallVec;
@@ -82,7 +84,13 @@ fn start<S: Storage>(
     body: &FetchRequest<'_>,
 ) -> Result<(), ErrorCode> {
     let (origin, version, now_ms) = (request.origin, request.header.version, broker.now.mono_ms);
-    let sender = FetchSender::of(body, version);
+    let sender = match FetchSender::of(body, version) {
+        // It has been told that the replica in its zone is the leader.
+        FetchSender::LeaderOnlyConsumer if broker.client_zone(&request.client, &request.header).is_some() => {
+            FetchSender::Consumer { rack: Box::default() }
+        }
+        sender => sender,
+    };
     let is_replica = sender.is_replica();
 
     // An unauthorized replica must not touch any session. `split` fails each of its partitions.
@@ -92,7 +100,7 @@ fn start<S: Storage>(
     let (session, fetch_partitions) = if is_unauthorized {
         (SessionUse::None, session::listed_partitions(body, version))
     } else {
-        session::resolve(broker, &request.client, body, version)?
+        session::resolve(broker, &request.client, &sender, body, version)?
     };
 
     let mut bytes_max = body.max_bytes.min(broker.settings.fetch_max_bytes).max(0).unsigned_abs() as usize;
@@ -116,6 +124,7 @@ fn start<S: Storage>(
         version,
         sender,
         is_replica,
+        accepts_references: is_replica && &*body.rack_id == FOLLOWER_RACK,
         read_committed: body.isolation_level == 1,
         bytes_min,
         bytes_max,

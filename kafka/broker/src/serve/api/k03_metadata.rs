@@ -12,7 +12,7 @@
 //! Deviations: while a topic is being created, Kafka returns LEADER_NOT_AVAILABLE or UNKNOWN_TOPIC_OR_PARTITION; here
 //! the response waits until the topic is writable. The controller id is the active controller's, if that is a broker
 //! too. With `core.endpoints` each core is a broker, and is listed as the leader and replica of its partitions
-//! ([`cores`](crate::cores)).
+//! ([`cores`](crate::cores)). With `replication.path=bucket`, a client that names a zone is given the replica there as the leader.
 
 use super::dedup::distinct_by;
 use crate::access::{Access, OPERATIONS_OMITTED};
@@ -21,7 +21,7 @@ use crate::cores::Endpoint;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::request::{Disconnect, Request};
 use crate::serve::connections::connection_context;
-use crate::{Broker, Storage};
+use crate::{Broker, PartitionKey, Storage};
 use protocol::messages::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
     MetadataResponseTopic,
@@ -62,9 +62,24 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 pub(crate) fn respond<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
     let body = request.body(MetadataRequest::decode)?;
     let image = broker.image.clone();
-    let response = response(&image, broker.access(request), &body, request.header.version, request.client.local);
+    let mut response = response(&image, broker.access(request), &body, request.header.version, request.client.local);
+    if let Some(zone) = broker.steered_zone(&request.client, &request.header) {
+        steer(broker, zone, &mut response);
+    }
     broker.respond(request.origin, &request.header, |writer, version| response.encode(writer, version));
     Ok(())
+}
+
+/// Names the replicas in the client's zone as the leaders, with the true leader epochs.
+fn steer<S: Storage>(broker: &Broker<S>, zone: &str, response: &mut MetadataResponse<'_>) {
+    for topic in &mut response.topics {
+        for partition in &mut topic.partitions {
+            let key = PartitionKey { topic: topic.topic_id, index: partition.partition_index };
+            let entry = broker.steered_leader(key, zone).map(|id| broker.settings.shown(id, key.topic, key.index));
+            let is_reachable = |id: &i32| response.brokers.iter().any(|listed| listed.node_id == *id);
+            partition.leader_id = entry.filter(is_reachable).unwrap_or(partition.leader_id);
+        }
+    }
 }
 
 /// The missing topics of a request that have valid names, and that the client may create.

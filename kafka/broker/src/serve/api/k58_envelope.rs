@@ -6,6 +6,7 @@
 //! KIPs: 590. Deviations: an envelope without a principal, which nodes of release 0.2 send, is authorized as its
 //! sender. If the connection was opened before this controller's election, it is closed, and the broker sends the
 //! envelope again. A broker accepts an envelope without a request from a node's console: see [`handle_proxy`].
+//! It also accepts the messages of another broker's `relay`.
 //! A [`Principal`] may carry its user's groups.
 
 use super::Api;
@@ -13,6 +14,7 @@ use crate::client::loopback::NODE_PRINCIPAL;
 use crate::connections::client::Principal;
 use crate::request::{Disconnect, Header, Request};
 use crate::{Broker, Chunk, Client, Origin, Storage};
+use protocol::internal::relay::ENVELOPE_PREFIX;
 use protocol::messages::{DescribeConfigsRequest, EnvelopeRequest, EnvelopeResponse};
 use protocol::{ApiKey, ErrorCode};
 use security::acl::ANONYMOUS;
@@ -66,6 +68,12 @@ pub(crate) fn handle<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Ch
 /// credentials it cannot pass on. Only a super user on the inter-broker listener may do so, who gains no permission by
 /// it. A broker without an authorizer has no super users, so there the connection becomes [`UNVERIFIED`].
 pub(crate) fn handle_proxy<S: Storage>(broker: &mut Broker<S>, request: &Request<S::Chunk>) -> Result<(), Disconnect> {
+    if let Ok(body) = request.body(EnvelopeRequest::decode)
+        && body.request_data.starts_with(&ENVELOPE_PREFIX)
+    {
+        return broker.serve_relay_message(request, &body.request_data);
+    }
+
     let (settings, sender) = (&broker.settings, &request.client);
     let is_own = sender.principal() == NODE_PRINCIPAL;
     let unknown = || Disconnect::Version { key: request.header.key, version: request.header.version };

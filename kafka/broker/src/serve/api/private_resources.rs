@@ -38,6 +38,7 @@ pub(super) fn serve_local<S: Storage>(
         PrivateCall::Damage => broker.serve_damage(request, line),
         PrivateCall::Tiers => broker.serve_tiers(request, line),
         PrivateCall::Traffic => broker.serve_traffic(request, line),
+        PrivateCall::Zones => broker.serve_zones(request, line),
         _ => return false,
     }
     true

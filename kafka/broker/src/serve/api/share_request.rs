@@ -43,6 +43,7 @@ pub(super) fn submit<S: Storage>(
     body: RequestBody,
 ) {
     let Request { origin, ref header, ref client, .. } = *request;
+    broker.exempt_share_consumer(request, body.partitions.iter().map(|(key, _)| *key));
     let conn = broker.connections.by_id.get_mut(&origin.conn);
     let connection = conn.map_or(origin, |conn| *conn.share_identity.get_or_insert(origin));
 

@@ -34,6 +34,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::replay::Replay;
 use crate::quota::Kind;
 use crate::region::{Region, RegionCall};
+use crate::relay::outbound::RelayCall;
 use crate::replication::checkpoint::HighWatermarks;
 use crate::serve::host::Effect;
 use crate::serve::producer_ids::granted_block;
@@ -81,7 +82,7 @@ macro_rules! purposes {
         })*
     };
 }
-purposes! { ClusterMember(MembershipCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), FinalRestorePoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall) }
+purposes! { ClusterMember(MembershipCall), Forward(ForwardCall), ReplicaCheck(ReplicaCheckCall), Fetch(FetchCall), Txn(TxnCall), ShareState(StateCall), ShareLag(ListOffsetsCall), Region(RegionCall), Backup(SampleCall), FinalRestorePoint(PointRequest), Balancer(Measurement), DeadLetter(DeadLetterCall), Relay(RelayCall) }
 
 /// A shard's state for communicating with other nodes.
 #[derive(Debug)]
@@ -255,6 +256,7 @@ impl<S: Storage> Broker<S> {
             self.handle_call_outcome(purpose, &outcome, cluster);
         }
 
+        self.drive_relay(cluster, &mut timer);
         self.drive_quorum(cluster, &mut timer);
         self.drive_membership(cluster, &mut timer);
         self.drive_forwards(&mut timer);
@@ -329,8 +331,26 @@ impl<S: Storage> Broker<S> {
             Purpose::ReplicaCheck(call) => {
                 self.cluster.replica_check.handle_response(context!(self), &mut self.partitions, call, outcome)
             }
+            Purpose::Relay(call) => {
+                let relay = &mut self.relay;
+                relay.outbound.handle_response(
+                    &call,
+                    outcome,
+                    &mut relay.transfers,
+                    &mut relay.outputs,
+                    self.now.mono_ms,
+                );
+            }
             Purpose::Fetch(call) => {
-                self.cluster.fetchers.handle_response(context!(self), &mut self.partitions, call, outcome, cluster);
+                let transfers = &mut self.relay.transfers;
+                self.cluster.fetchers.handle_response(
+                    context!(self),
+                    &mut self.partitions,
+                    call,
+                    outcome,
+                    transfers,
+                    cluster,
+                );
                 if self.cluster.fetchers.take_region_refresh() {
                     self.cluster.region.schedule_refresh();
                 }
@@ -379,7 +399,8 @@ impl<S: Storage> Broker<S> {
             // A fenced broker may never respond, and its partitions have other leaders.
             let alive = self.image.broker_addresses();
             self.cluster.links.disconnect(|to, channel| {
-                matches!(channel, Channel::Verifications | Channel::Markers | Channel::ShareState)
+                use Channel::{EntryProduces, EntryQueries, Markers, ShareState, Verifications};
+                matches!(channel, Verifications | Markers | ShareState | EntryProduces | EntryQueries)
                     && !alive.contains(to)
             });
         }

@@ -16,6 +16,7 @@ mod network;
 mod node;
 mod quorum;
 mod quotas;
+mod relay;
 mod replication;
 mod sasl;
 mod share_groups;
@@ -51,6 +52,7 @@ pub(super) const FAMILIES: &[&[BrokerKey]] = &[
     sasl::KEYS,
     tls::KEYS,
     tiered::KEYS,
+    relay::KEYS,
 ];
 
 /// The first half of a row.

@@ -2,7 +2,8 @@
 //! responds.
 
 use crate::cluster::NO_CONTROLLER;
-use crate::partition::request::{ProduceError, ReplyTo};
+use crate::partition::request::{PartitionResponse, ProduceError, ReplyTo};
+use crate::relay::inbound;
 use crate::request::{Disconnect, Header};
 use crate::serve::host::Effect;
 use crate::serve::pending_produces::{PendingProduce, ProduceStatus};
@@ -23,14 +24,26 @@ const ABORTABLE_SINCE: i16 = 11;
 /// Records the result of one partition, and responds if the request was waiting for no other.
 #[inline(always)]
 pub(crate) fn resolve<S: Storage>(broker: &mut Broker<S>, reply_to: ReplyTo, result: ProduceStatus) {
-    // A share group's write to its dead-letter topic uses the same append path, but has no Produce request.
-    if reply_to.slot == dead_letters::SLOT {
-        broker.dead_letters_written(
-            reply_to.request_id,
-            if let ProduceStatus::Failed(error) = result { error.code } else { ErrorCode::None },
-        );
+    if reply_to.slot >= inbound::SLOTS.start {
+        resolve_without_request(broker, reply_to, result);
     } else if let Some(complete) = broker.pending_produces.resolve(reply_to, result) {
         finish(broker, complete);
+    }
+}
+
+/// A share group's dead letters and the batches that another broker forwards take the same append path, but have no Produce
+/// request here.
+#[cold]
+fn resolve_without_request<S: Storage>(broker: &mut Broker<S>, reply_to: ReplyTo, status: ProduceStatus) {
+    let result = match status {
+        ProduceStatus::Acknowledged(result) => Ok(result),
+        ProduceStatus::Failed(error) => Err(*error),
+        ProduceStatus::Waiting(_) => unreachable!("it is a result"),
+    };
+    if reply_to.slot == dead_letters::SLOT {
+        broker.dead_letters_written(reply_to.request_id, result.map_or_else(|error| error.code, |_| ErrorCode::None));
+    } else {
+        broker.handle_forwarded_result(reply_to, PartitionResponse::Produce(result));
     }
 }
 
@@ -45,6 +58,7 @@ pub(crate) fn expire<S: Storage>(broker: &mut Broker<S>) {
             *status =
                 ProduceStatus::failed(ProduceError { message: message.clone(), ..ErrorCode::RequestTimedOut.into() });
         }
+        broker.abandon_relayed(expired.origin.conn);
         finish(broker, expired);
     }
 }
@@ -129,7 +143,9 @@ fn respond_general<S: Storage>(broker: &mut Broker<S>, request: &PendingProduce)
 fn add_leader_hints<S: Storage>(broker: &Broker<S>, conn: ConnId, response: &mut ProduceResponse<'_>) {
     let leader_of = |name: &str, id: Uuid, index| {
         let topic = if id == Uuid::ZERO { broker.image.topic(name)?.id } else { id };
-        broker.leader_hint(conn, crate::PartitionKey { topic, index })
+        // Only Metadata can steer a client to its zone.
+        let is_steered = broker.relay.routes.is_relayed(topic) && broker.connections.by_id.get(&conn)?.has_zone;
+        broker.leader_hint(conn, crate::PartitionKey { topic, index }).filter(|_| !is_steered)
     };
     for topic in &mut response.responses {
         for partition in

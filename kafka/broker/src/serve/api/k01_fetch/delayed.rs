@@ -22,6 +22,8 @@ pub(crate) struct DelayedFetch {
     pub(super) sender: FetchSender,
     /// The sender is a follower, or an observer in another region.
     pub(crate) is_replica: bool,
+    /// The follower can download batches from the bucket.
+    pub(super) accepts_references: bool,
     pub(super) read_committed: bool,
     /// The request's `min_bytes`; 0 if the fetch may not be delayed.
     pub(super) bytes_min: usize,

@@ -49,7 +49,7 @@ pub(super) fn down_convert_all<S: Storage>(
     }
 
     Conversion::Retry(Box::new(DelayedFetch {
-        sender: FetchSender::LeaderOnlyConsumer,
+        sender: if fetch.is_replica { FetchSender::LeaderOnlyConsumer } else { fetch.sender.clone() },
         is_replica: false,
         fetch_partitions,
         absent_slots: Vec::new(),

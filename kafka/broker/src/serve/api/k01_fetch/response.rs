@@ -6,7 +6,7 @@
 
 use super::delayed::{DelayedFetch, fetch_result};
 use super::legacy::{self, Conversion};
-use super::{observer, session};
+use super::{observer, session, zones};
 use crate::connections::sender::FetchSender;
 use crate::partition::legacy::convert::FETCH_BATCHES_SINCE;
 use crate::partition::legacy::recompress::recompress_for_consumers;
@@ -68,7 +68,13 @@ pub(crate) fn finish<S: Storage>(broker: &mut Broker<S>, request: &PendingReques
         let has_timed_out = request.deadline_ms.is_none_or(|ms| ms <= broker.now.mono_ms);
         conn.follower_wait.timed_out_empty = has_timed_out && is_empty;
     }
+    if fetch.accepts_references {
+        zones::substitute_references(&results, &mut records);
+    }
     update_metrics(broker, request, fetch, session_id, &results, &records);
+    if !is_empty && broker.settings.rack.is_some() {
+        zones::count_traffic(broker, request, fetch, &records);
+    }
 
     let mut throttle_time_ms = 0;
     if !fetch.is_replica {

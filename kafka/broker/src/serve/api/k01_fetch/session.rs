@@ -35,6 +35,7 @@ pub(super) enum SessionUse {
 pub(super) fn resolve<S: Storage>(
     broker: &mut Broker<S>,
     client: &Client,
+    sender: &FetchSender,
     body: &FetchRequest<'_>,
     version: i16,
 ) -> Result<(SessionUse, Vec<(TopicPartition, FetchPosition)>), ErrorCode> {
@@ -61,7 +62,7 @@ pub(super) fn resolve<S: Storage>(
     let requester = Requester {
         identity: client.identity.clone(),
         host: client.peer.ip(),
-        sender: FetchSender::of(body, version),
+        sender: sender.clone(),
         uses_topic_ids: version >= TOPIC_IDS_SINCE,
         read_committed: body.isolation_level == 1,
     };

@@ -1,6 +1,7 @@
 //! The context of a script: virtual time, its own random stream, and one connection at a time.
 
 use crate::checks::{Checked, Violation, ensure, name_of};
+use crate::clients::zones;
 use crate::cluster::process::NEVER;
 use crate::net::peer::Peer;
 use crate::net::wire::{self, Link};
@@ -49,6 +50,8 @@ pub(crate) struct Actor {
     pub(crate) uses_sasl: bool,
     /// The `client.id` of the connections that it opens from now on.
     pub(crate) client_id: &'static str,
+    /// The rack that its `client.id` names.
+    pub(crate) zone: Option<&'static str>,
     /// How long it waits for a response.
     pub(crate) request_timeout_ms: u64,
     /// When the last request was sent, all shards of its node had the newest metadata.
@@ -76,6 +79,7 @@ impl Actor {
             rng: scene.plan.rng(name),
             uses_sasl: false,
             client_id: "sim",
+            zone: None,
             request_timeout_ms: if scene.plan.is_single() { LONG_REQUEST_TIMEOUT_MS } else { REQUEST_TIMEOUT_MS },
             name: name.to_owned(),
             was_current: false,
@@ -119,8 +123,24 @@ impl Actor {
         self.scene.node(id).image()?.partition(key).cloned()
     }
 
+    /// Names the zone that the plan gives it, if any, on the connections that it opens from now on.
+    pub(crate) fn enter_zone(&mut self) {
+        self.zone = self.scene.plan.zone_of(&self.name);
+        self.client_id = self.zone.map_or(self.client_id, zones::client_id);
+    }
+
+    /// The leader in the metadata of a random node. A client with a zone is steered.
     pub(crate) fn leader_of(&mut self, key: PartitionKey) -> Option<i32> {
-        self.lookup_partition(key).map(|state| state.leader).filter(|id| *id >= 0)
+        let Some(zone) = self.zone else {
+            return self.lookup_partition(key).map(|state| state.leader).filter(|id| *id >= 0);
+        };
+        let id = self.any_node();
+        let image = self.scene.node(id).image().cloned()?;
+        let state = image.partition(key)?;
+        // Steering may be older than the metadata of any node.
+        let is_stale = state.leader >= 0 && self.rng.below(16) == 0;
+        Some(if is_stale { self.pick(&state.replicas) } else { zones::steer(&image, state, zone) })
+            .filter(|id| *id >= 0)
     }
 
     /// Sends FindCoordinator to any node.

@@ -32,6 +32,8 @@ pub enum Level {
     Tiered,
     /// Several nodes with tiered topics.
     TieredNodes,
+    /// Several nodes that replicate through the bucket.
+    Zones,
 }
 
 impl Level {
@@ -45,6 +47,7 @@ impl Level {
             Level::Regions => Some(Plan::of_regions(seed)),
             Level::Tiered => Some(Plan::of_one_node(seed).with_tiering()),
             Level::TieredNodes => Some(Plan::draw(seed).with_tiering()),
+            Level::Zones => Some(Plan::of_zones(seed)),
         }
     }
 }
@@ -206,6 +209,7 @@ pub fn command(level: Level, seed: u64) -> String {
         Level::Regions => " --nodes --regions",
         Level::Tiered => " --tiered",
         Level::TieredNodes => " --nodes --tiered",
+        Level::Zones => " --nodes --zones",
     };
     format!("cargo run --release -p sim -- --seed {seed}{level} --trace")
 }

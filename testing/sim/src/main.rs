@@ -54,6 +54,10 @@ struct Options {
     /// Gives every seed tiered topics and a faulty bucket. Otherwise a quarter of the seeds from 5000000 on have them.
     #[arg(long, conflicts_with_all = ["logs", "garbled", "regions"])]
     tiered: bool,
+    /// Gives every seed three zones that replicate through the bucket, and a shorter run. Otherwise a quarter of the seeds
+    /// from 7000000 on have zones.
+    #[arg(long, requires = "nodes", conflicts_with_all = ["garbled", "regions", "tiered"])]
+    zones: bool,
     /// Replaces the seed's features, e.g. --only kill,reassignments.
     #[arg(long, value_delimiter = ',', value_name = "FEATURE", conflicts_with = "campaign")]
     only: Vec<Feature>,
@@ -117,6 +121,7 @@ fn level(options: &Options) -> Level {
         Options { logs: true, .. } => Level::Logs,
         Options { garbled: true, .. } => Level::Garbled,
         Options { regions: true, .. } => Level::Regions,
+        Options { zones: true, .. } => Level::Zones,
         Options { tiered: true, nodes: true, .. } => Level::TieredNodes,
         Options { tiered: true, .. } => Level::Tiered,
         Options { nodes: true, .. } => Level::Nodes,
@@ -131,7 +136,9 @@ fn names<'a>(features: impl IntoIterator<Item = &'a Feature>, separator: &str) -
 fn run_one_seed(options: &Options) -> bool {
     let Some(mut plan) = level(options).plan(options.seed) else { return run_one_log_seed(options) };
     if !options.only.is_empty() {
-        plan.features.retain(|feature| options.tiered && *feature == Feature::Tiered);
+        plan.features.retain(|feature| {
+            (options.tiered && *feature == Feature::Tiered) || (options.zones && *feature == Feature::Zones)
+        });
     }
     plan.features.extend(options.only.iter().chain(&options.with));
     plan.features.retain(|feature| !options.without.contains(feature));

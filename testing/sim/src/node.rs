@@ -65,7 +65,7 @@ pub(crate) struct Node {
     pub(crate) has_served: bool,
     pub(crate) starts: u64,
     pub(crate) setup: Setup,
-    /// `None` without tiered storage.
+    /// `None` unless the plan needs one.
     bucket: Option<Rc<SimBucket>>,
     reshards: bool,
     links: Links,
@@ -95,7 +95,7 @@ impl Node {
             has_served: false,
             starts: 0,
             setup: Setup { shards: plan.shards.unwrap_or(pick(&mut rng, &[1, 1, 2, 3])), ..plan.setup(id, addresses) },
-            bucket: plan.has(Feature::Tiered).then(|| Rc::clone(bucket)),
+            bucket: plan.has_bucket().then(|| Rc::clone(bucket)),
             reshards: plan.has(Feature::Resharding),
             links: plan.links,
             rng,

@@ -2,6 +2,7 @@
 
 mod feature;
 mod settings;
+mod zones;
 
 pub use feature::Feature;
 pub(crate) use settings::{GUEST, SESSION_MS, flush_policy};
@@ -62,6 +63,15 @@ impl Plan {
 
     /// The plan of a seed for three or five nodes.
     pub fn draw(seed: u64) -> Plan {
+        let mut plan = Plan::of_several_nodes(seed);
+        if feature::has_zones(seed) {
+            plan.features.extend(feature::draw_for_zones(seed));
+        }
+        if feature::is_tiered(seed) { plan.with_tiering() } else { plan }
+    }
+
+    /// The part of a seed's plan that needs no bucket.
+    fn of_several_nodes(seed: u64) -> Plan {
         let mut rng = stream(seed, "nodes");
         let mut features = feature::draw_for_several_nodes(seed, &mut rng);
         let (nodes, voters) = pick(&mut rng, &[(3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (3, 3), (5, 3), (5, 5)]);
@@ -74,19 +84,7 @@ impl Plan {
             &[Links::Tcp, Links::Tcp, Links::Tcp, Links::Tcp, Links::Quic, Links::Changing],
         );
         let (seconds, clients) = (10 + rng.below(20), pick(&mut rng, &[4, 6]));
-        let plan = Plan {
-            seed,
-            features,
-            seconds,
-            nodes,
-            voters,
-            far_nodes: 0,
-            links,
-            is_garbled: false,
-            clients,
-            shards: None,
-        };
-        if feature::is_tiered(seed) { plan.with_tiering() } else { plan }
+        Plan { seed, features, seconds, nodes, voters, far_nodes: 0, links, is_garbled: false, clients, shards: None }
     }
 
     /// The same plan with tiered topics, and with the bucket faults that the seed selects.

@@ -7,7 +7,7 @@
 use crate::campaign::{Level, RunFailure, RunStats, guarded, run_guarded, run_seed};
 use crate::checks::Checked;
 use crate::logs::{crashes_around_compaction, scripts};
-use crate::scenarios::{directories, groups, histories, recovery, restore, retention, tiering, transactions};
+use crate::scenarios::{directories, groups, histories, recovery, restore, retention, tiering, transactions, zones};
 use crate::{Feature, Links, Plan, regions};
 use std::time::{Duration, Instant};
 
@@ -199,6 +199,10 @@ const BUGS: &[(&str, &[Feature])] = {
             &[Tiered, Retention, DeleteRecords, Partitions, Kill],
         ),
         ("tiering: upload beyond the last stable offset", &[Tiered, Transactions]),
+        ("relay: let a direct batch overtake an upload", &[Zones, Plain]),
+        ("relay: skip the checksum", &[Zones, FlakyBucket, BucketOutage]),
+        ("relay: resend after a broken link", &[Zones, Plain, Resets]),
+        ("relay: let a connection change its route", &[Zones, Plain, Elections, Reassignments]),
         ("region: accept produces as a follower", &[]),
         ("region: truncate a tail without consent", &[]),
         ("region: promote without the primary's consent", &[]),
@@ -260,6 +264,10 @@ const SCRIPTS: &[(Script, &[&str])] = &[
         &["tiering: the backup follows a loss", "tiering: DeleteRecords overtakes the backup"],
     ),
     (histories::compaction_waits_for_the_backup, &["tiering: compaction overtakes the backup"]),
+    (zones::small_batch_waits_for_an_upload, &["relay: let a direct batch overtake an upload"]),
+    (zones::corrupt_download_is_sent_directly, &["relay: skip the checksum"]),
+    (zones::entry_reports_a_broken_link, &["relay: resend after a broken link"]),
+    (zones::new_route_needs_a_new_connection, &["relay: let a connection change its route"]),
     (regions::scripts::input_lags_behind_its_output, &["region: keep output of revoked input"]),
     (regions::scripts::compacted_state_overtakes_its_output, &["region: compact what the follower lacks"]),
     (regions::failback::revoked_transaction_is_in_both_tiers, &["region: keep the extents of revoked transactions"]),
@@ -311,6 +319,7 @@ fn hunt(bug: &'static str, timeout: Duration, runs_max: u64) -> Verdict {
         }
         Some("broker") => &[Level::SingleNode],
         Some("region") => &[Level::Regions],
+        Some("relay") => &[Level::Zones],
         Some("tiering") => &[Level::TieredNodes],
         _ => &[Level::Nodes],
     };

@@ -6,7 +6,7 @@
 
 use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, ensure, key_of};
-use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, tiering, transactor};
+use crate::clients::{self, admin, consumer, describe, ledger, log_dirs, share, tiering, transactor, zones};
 use crate::cluster::process::NEVER;
 use crate::faults::mistakes::{self, Mistake};
 use crate::faults::{
@@ -51,7 +51,13 @@ pub(crate) async fn run(mut me: Actor) -> Checked {
 async fn run_workload(me: &mut Actor) -> Checked {
     let scene = Rc::clone(&me.scene);
     let plan = &scene.plan;
+    if plan.has(Feature::Zones) {
+        zones::enable(me).await?;
+    }
     admin::create_first_topics(me).await?;
+    if plan.has(Feature::Zones) && zones::must_transfer(&scene) {
+        zones::await_first_transfer(me).await?;
+    }
     if plan.has(Feature::ShareGroups) {
         share::start(me).await?;
     }
@@ -375,6 +381,9 @@ async fn finish(me: &mut Actor) -> Checked {
         tiering::audit(me).await?;
     }
     admin::audit(me).await?;
+    if me.scene.plan.has(Feature::Zones) {
+        zones::audit(me).await?;
+    }
     await_idle(me).await
 }
 

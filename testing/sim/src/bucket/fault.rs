@@ -33,6 +33,8 @@ pub(crate) enum Fault {
     LateWrite,
     ShortRead,
     CorruptRead,
+    /// 404 for an object that was written.
+    LostObject,
 }
 
 /// A time during which calls fail.
@@ -50,6 +52,8 @@ pub(crate) enum FailureMode {
     Outage(Fault),
     /// This percentage of the calls has a random one.
     Flaky(u64),
+    /// Every download of a relay object has this fault.
+    RelayDownloads(Fault),
 }
 
 /// When a call takes effect, and the response that its sender gets.
@@ -69,13 +73,21 @@ impl Outcome {
 
 impl Episode {
     /// The fault that the episode injects into a call, if any.
-    pub(super) fn fault_for(&self, node: i32, method: Method, now: Mono, rng: &mut Rng) -> Option<Fault> {
+    pub(super) fn fault_for(
+        &self,
+        node: i32,
+        method: Method,
+        is_relay: bool,
+        now: Mono,
+        rng: &mut Rng,
+    ) -> Option<Fault> {
         use Fault::*;
         if now >= self.until || self.node.is_some_and(|it| it != node) {
             return None;
         }
         match self.mode {
             FailureMode::Outage(fault) => Some(fault),
+            FailureMode::RelayDownloads(fault) => (is_relay && method == Method::Get).then_some(fault),
             FailureMode::Flaky(percent) if rng.below(100) >= percent => None,
             // A hang stops a partition for much of a run, so it is rare.
             FailureMode::Flaky(_) if rng.below(40) == 0 => Some(pick(rng, &[Hang, HangAfterEffect])),
@@ -103,6 +115,7 @@ impl Fault {
             Fault::Denied => (None, response_at, Some(BucketError::Refused("403 Forbidden".to_owned()))),
             Fault::Conflict => (None, response_at, Some(BucketError::ConditionFailed)),
             Fault::Stalled => (None, until.max(response_at), unknown("connection timed out")),
+            Fault::LostObject => (None, response_at, Some(BucketError::Missing)),
             Fault::Hang => (None, NEVER, None),
             Fault::HangAfterEffect => (executed_at, NEVER, None),
             Fault::LostResponse => (executed_at, response_at, unknown("connection reset")),

@@ -18,6 +18,7 @@ use std::rc::Rc;
 use tiering::bucket::BucketError;
 use tiering::keys;
 use tiering::memory::MemoryBucket;
+use tiering::relay;
 
 /// Added to the id of a node that has started from a copy of another cluster's disks.
 pub(crate) const COPY_HOST_IDS: i32 = 20;
@@ -68,6 +69,8 @@ struct State {
     /// The calls that have yet to take effect, by execution time and number.
     in_flight: BTreeMap<(Mono, u64), (Call, Effect)>,
     call_count: u64,
+    /// How often the store has returned bytes of a relay object.
+    relay_download_count: u64,
     last_call: Option<Call>,
     /// The key prefix of a copy's new history.
     copy_directory: Option<String>,
@@ -90,6 +93,7 @@ impl SimBucket {
                 sent: VecDeque::new(),
                 in_flight: BTreeMap::new(),
                 call_count: 0,
+                relay_download_count: 0,
                 last_call: None,
                 copy_directory: None,
                 foreign_write: None,
@@ -128,6 +132,8 @@ impl SimBucket {
             let (call, effect) = state.in_flight.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
             let outcome = effect(&state.objects, &mut state.rng);
             if !call.is_of_copy() {
+                state.relay_download_count +=
+                    u64::from(outcome.is_ok() && call.method == Method::Get && is_relay(&call.keys));
                 return Some(Event::Executed(call, outcome));
             }
             if outcome.is_ok() && call.changes_outside(state.copy_directory.as_deref()) {
@@ -136,7 +142,8 @@ impl SimBucket {
         }
     }
 
-    /// The last one that was not a renewal of the history, which even an idle cluster makes.
+    /// The last one that was neither a renewal of the history nor a search for old relay objects, which even an idle
+    /// cluster makes.
     pub(crate) fn last_call(&self) -> Option<Call> {
         self.state.borrow().last_call.clone()
     }
@@ -151,6 +158,10 @@ impl SimBucket {
         self.state.borrow_mut().copy_directory = Some(format!("{directory}/"));
     }
 
+    pub(crate) fn relay_download_count(&self) -> u64 {
+        self.state.borrow().relay_download_count
+    }
+
     /// Whether any call has met a fault.
     pub(crate) fn has_failed(&self) -> bool {
         !self.state.borrow().fault_counts.is_empty()
@@ -159,6 +170,8 @@ impl SimBucket {
     pub(crate) fn count(&self, faults: &mut BTreeMap<String, u64>) {
         faults
             .extend(self.state.borrow().fault_counts.iter().map(|(fault, count)| (format!("Bucket{fault:?}"), *count)));
+        faults
+            .extend(Some(self.relay_download_count()).filter(|it| *it > 0).map(|it| ("RelayDownload".to_owned(), it)));
     }
 
     /// A hash of all calls; 0 if there was none.
@@ -175,8 +188,11 @@ impl SimBucket {
         effect: impl FnOnce(Option<Fault>) -> Effect,
     ) -> Outcome {
         let (state, now) = (&mut *self.state.borrow_mut(), self.world.now());
-        let injected =
-            state.episodes.iter().find_map(|it| Some((it.fault_for(node, method, now, &mut state.rng)?, it.until)));
+        let is_relay = is_relay(&keys);
+        let injected = state
+            .episodes
+            .iter()
+            .find_map(|it| Some((it.fault_for(node, method, is_relay, now, &mut state.rng)?, it.until)));
         let mut latency_ms = || self.latency_ms.start + state.rng.below(self.latency_ms.end - self.latency_ms.start);
         let arrival = now.plus_millis(latency_ms());
         let normal = Outcome::normal(arrival, arrival.plus_millis(latency_ms() / 2));
@@ -198,7 +214,8 @@ impl SimBucket {
         if let Some(at) = outcome.executed_at {
             state.in_flight.insert((at, number), (call.clone(), effect(call.fault)));
         }
-        if !call.is_of_copy() && !call.keys.iter().all(|key| keys::is_history(key)) {
+        let is_sweep = is_relay && method == Method::List;
+        if !call.is_of_copy() && !is_sweep && !call.keys.iter().all(|key| keys::is_history(key)) {
             state.sent.push_back(call.clone());
             state.last_call = Some(call);
         }
@@ -206,14 +223,21 @@ impl SimBucket {
     }
 }
 
+fn is_relay(keys: &[String]) -> bool {
+    keys.first().is_some_and(|key| relay::is_relay(key))
+}
+
 impl Call {
     fn is_of_copy(&self) -> bool {
         self.node > COPY_HOST_IDS
     }
 
-    /// Whether it writes or deletes an object that is neither in `directory` or its backup, nor a probe's.
+    /// Whether it writes or deletes an object that is neither in `directory` or its backup, nor a probe's. A copy
+    /// that has a directory may also use the relay.
     fn changes_outside(&self, directory: Option<&str>) -> bool {
-        let is_own = |key: &String| key.contains("/probe-") || directory.is_some_and(|it| key.contains(it));
+        let is_own = |key: &String| {
+            key.contains("/probe-") || directory.is_some_and(|it| key.contains(it) || relay::is_relay(key))
+        };
         matches!(self.method, Method::Put | Method::Delete) && !self.keys.iter().all(is_own)
     }
 }

@@ -3,7 +3,7 @@
 
 use super::ledger::LEDGER_TOPIC;
 use super::router::Router;
-use super::{configs, member, tiering};
+use super::{configs, member, tiering, zones};
 use crate::actor::{Actor, WAIT_TIMEOUT_MS};
 use crate::checks::{Checked, Config, Topic, TopicPartition, TopicState, Violation, ensure, key_of};
 use crate::faults::single_node;
@@ -171,6 +171,9 @@ pub(super) fn draw_topic(me: &mut Actor, name: &str) -> TopicSpec {
     }
 
     configs.extend(tiered);
+    if plan.has(Feature::Zones) && (name == PERMANENT_TOPIC || me.rng.below(6) > 0) {
+        configs.push((zones::PATH, "bucket"));
+    }
 
     // Members need partitions to share.
     let is_shared = plan.has(Feature::Groups) && name == PERMANENT_TOPIC;
@@ -225,7 +228,10 @@ fn next_topic(me: &mut Actor) -> TopicSpec {
     let catalog = &mut me.scene.oracle.borrow_mut().catalog;
     let topic = Topic { state: TopicState::Creating, id: None, partition_count: spec.num_partitions as usize };
     catalog.topics.insert(spec.name.clone(), topic);
-    catalog.configs.insert((configs::TOPIC, spec.name.clone()), Config::new(spec.configs.clone()));
+    // `zones` alters the path concurrently.
+    let mut values = spec.configs.clone();
+    values.remove(zones::PATH);
+    catalog.configs.insert((configs::TOPIC, spec.name.clone()), Config::new(values));
     spec
 }
 

@@ -126,7 +126,7 @@ pub(super) async fn verify(me: &mut Actor, to: i32) -> Checked<bool> {
         // The controller sets these.
         values.remove(broker::internal::RECOVERY_KEY);
         values.remove(protocol::duplicate::KEY);
-        // `operator` and `balancing` alter these concurrently.
+        // `operator`, `balancing` and `zones` alter these concurrently.
         values.retain(|key, _| !["replica", "balancer.", "maintenance."].iter().any(|part| key.contains(part)));
         with_config(me, &(kind, name.to_owned()), |config| config.described(name, values))?;
     }

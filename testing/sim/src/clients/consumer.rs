@@ -26,6 +26,7 @@ pub(super) const BULK: Fetcher = Fetcher { version: 13, max_bytes: 1 << 20, max_
 
 /// Reads a topic for a while at one node, mostly near the end, then another.
 pub(crate) async fn consume_randomly(mut me: Actor) -> Checked {
+    me.enter_zone();
     while !me.scene.is_ending.get() {
         me.sleep_about(100).await;
         let key = me.any_partition();
@@ -33,6 +34,7 @@ pub(crate) async fn consume_randomly(mut me: Actor) -> Checked {
         let fetcher = Fetcher::draw(&mut me, key);
         let from =
             if fetcher.version < FROM_FOLLOWER && state.leader >= 0 { state.leader } else { me.pick(&state.replicas) };
+        let from = if me.zone.is_some() { me.leader_of(key).unwrap_or(from) } else { from };
         list_offset(&mut me, from, key, LATEST).await?;
         if me.rng.below(4) == 0 {
             let offset = me.rng.below(me.scene.log(key).committed.max(1) as u64) as i64;
@@ -225,9 +227,13 @@ async fn list_offset(me: &mut Actor, id: i32, key: PartitionKey, timestamp: i64)
     let known = me.scene.log(key).bounds();
     let topic = me.scene.log(key).topic.clone();
     let (version, request) = (me.pick(&[5, 7]), requests::list_offsets(&topic, key.index, timestamp));
+    // An entry passes the request on, so the leader's metadata counts too.
+    let image = me.scene.image();
+    let leader = image.partition(key).map(|state| state.leader).filter(|id| *id >= 0 && me.zone.is_some());
+    let is_leader_stale = leader.is_some_and(|id| me.scene.node(id).version() < image.end_offset());
     let Some(reply) = me.call(id, version, &request).await? else { return Ok(()) };
     let found = &reply.read().topics[0].partitions[0];
-    if !me.succeeded_for(key, found.error_code)? || !me.must_be_current() || !me.scene.exists(key) {
+    if !me.succeeded_for(key, found.error_code)? || !me.must_be_current() || is_leader_stale || !me.scene.exists(key) {
         return Ok(());
     }
 

@@ -33,6 +33,7 @@ const GROUP_STATES: [&str; 6] =
 const VALIDATED_TOPIC: &str = "never";
 
 pub(crate) async fn monitor(mut me: Actor) -> Checked {
+    me.enter_zone();
     let gap_ms = me.pick(&[100, 700]);
     while !me.scene.is_ending.get() {
         let (api, key) = (me.pick(&APIS), me.pick(&me.scene.named_partitions()));

@@ -13,13 +13,7 @@ pub(crate) async fn raise_ringlog_version(mut me: Actor) -> Checked {
         return Ok(());
     }
 
-    let update = FeatureUpdateKey {
-        feature: RINGLOG_VERSION.into(),
-        max_version_level: JOURNALED_CREATION_SINCE,
-        upgrade_type: UPGRADE,
-        ..Default::default()
-    };
-    let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+    let request = upgrade(JOURNALED_CREATION_SINCE);
     while !me.scene.is_ending.get() {
         let to = me.any_node();
         if me.call(to, 2, &request).await?.is_some_and(|reply| reply.read().error_code == 0) {
@@ -28,4 +22,14 @@ pub(crate) async fn raise_ringlog_version(mut me: Actor) -> Checked {
         me.sleep(200).await;
     }
     Ok(())
+}
+
+pub(super) fn upgrade(level: i16) -> UpdateFeaturesRequest<'static> {
+    let update = FeatureUpdateKey {
+        feature: RINGLOG_VERSION.into(),
+        max_version_level: level,
+        upgrade_type: UPGRADE,
+        ..Default::default()
+    };
+    UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }
 }

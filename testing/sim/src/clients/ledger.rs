@@ -44,6 +44,7 @@ struct Read {
 
 /// Reads from any replica, mostly near the end.
 pub(crate) async fn consume_randomly(mut me: Actor) -> Checked {
+    me.enter_zone();
     while !me.scene.is_ending.get() {
         me.sleep_about(100).await;
         let key = me.pick(&me.scene.partitions_of(LEDGER_TOPIC));

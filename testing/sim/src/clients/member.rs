@@ -146,6 +146,7 @@ impl Member {
 
     /// Fetches from the leader of one of its partitions.
     async fn read(&mut self, me: &mut Actor) -> Checked {
+        me.enter_zone();
         let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for (&index, &position) in &self.positions {
             if let Some((leader, position)) = me.leader_of(self.key(index)).zip(position) {

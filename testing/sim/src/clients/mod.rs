@@ -19,6 +19,7 @@ pub(crate) mod router;
 pub(crate) mod share;
 pub(crate) mod tiering;
 pub(crate) mod transactor;
+pub(crate) mod zones;
 
 use crate::actor::Actor;
 use crate::plan::Feature;
@@ -59,7 +60,11 @@ pub(crate) fn spawn(me: &mut Actor) {
 
     Actor::spawn(scene, "the administrator", admin::administer);
     Actor::spawn(scene, "the operator", operator::operate);
-    Actor::spawn(scene, "the upgrader", finalize::raise_ringlog_version);
+    if plan.has(Feature::Zones) {
+        Actor::spawn(scene, "the operator of the zones", zones::switch_paths);
+    } else {
+        Actor::spawn(scene, "the upgrader", finalize::raise_ringlog_version);
+    }
     if plan.has(Feature::Balancer) {
         Actor::spawn(scene, "the capacity planner", balancing::operate);
     }

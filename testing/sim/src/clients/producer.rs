@@ -3,7 +3,7 @@
 pub(crate) mod careless;
 pub(crate) mod late;
 
-use super::legacy;
+use super::{legacy, zones};
 use crate::actor::Actor;
 use crate::checks::{BatchKey, Checked, RecordId, Violation, ensure};
 use crate::plan::Feature;
@@ -42,6 +42,7 @@ struct Batch {
 
 /// Runs a series of idempotent producers, each for one partition.
 pub(crate) async fn idempotent(mut me: Actor) -> Checked {
+    me.enter_zone();
     while !me.scene.is_ending.get() {
         me.sleep_about(50).await;
         let Some(id) = init_producer_id(&mut me).await? else { continue };
@@ -66,6 +67,7 @@ async fn init_producer_id(me: &mut Actor) -> Checked<Option<i64>> {
 
 /// Runs producers without idempotence. Each stays with a leader for as long as that accepts its records.
 pub(crate) async fn plain(mut me: Actor, acks: &[i16]) -> Checked {
+    me.enter_zone();
     while !me.scene.is_ending.get() {
         me.sleep_about(50).await;
         let mut session = Session { acks: me.pick(acks), ..Session::draw(&mut me) };
@@ -151,7 +153,9 @@ impl Session {
                 break;
             }
 
-            leader = leader.or_else(|| me.leader_of(key));
+            if leader.is_none() {
+                leader = zones::find_leader(me, key).await?;
+            }
             let Some(to) = leader else {
                 if me.scene.log(key).is_damaged {
                     break;
@@ -197,6 +201,9 @@ impl Session {
 
     fn build(&mut self, me: &mut Actor, count_max: u64) -> Batch {
         let (batch, value_bytes) = (self.next, 1 + me.rng.below(self.value_bytes_max) as usize);
+        // Values compress so well that only a batch of many records is large enough to be uploaded.
+        let has_many = count_max > 1 && me.scene.plan.has(Feature::Zones) && self.codec == Codec::Lz4;
+        let count_max = if has_many { 12 } else { count_max };
         let count = if value_bytes > 10_000 { 1 } else { 1 + me.rng.below(count_max) as u32 };
         let mut builder = BatchBuilder::new().compression(self.codec, None);
         if let Some(id) = self.producer_id {

@@ -30,7 +30,8 @@ impl Router {
         Ok(is_written)
     }
 
-    async fn leader(&self, me: &mut Actor, key: PartitionKey) -> Checked<Option<i32>> {
+    /// The leader that its node names in a Metadata response.
+    pub(crate) async fn leader(&self, me: &mut Actor, key: PartitionKey) -> Checked<Option<i32>> {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let Some(reply) = me.call(self.node, 12, &request).await? else { return Ok(None) };
         let response = reply.read();

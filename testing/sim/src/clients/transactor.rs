@@ -44,7 +44,8 @@ struct Producer {
 }
 
 /// Produces until the run ends, and leaves no transaction open.
-pub(crate) async fn produce(me: Actor, id: &'static str) -> Checked {
+pub(crate) async fn produce(mut me: Actor, id: &'static str) -> Checked {
+    me.enter_zone();
     let may_be_late = [Feature::Pause, Feature::Partitions, Feature::OneWay, Feature::Resets]
         .into_iter()
         .any(|fault| me.scene.plan.has(fault));
@@ -135,6 +136,9 @@ impl Producer {
                     }
                     // In protocol 1, a request that is still in flight could become part of the next transaction.
                     None if !self.bumps_epoch => return Ok(false),
+                    Some(Code::CorruptMessage) if self.me.scene.plan.has(Feature::Zones) => {
+                        return Err(format!("refused: node {node} finds a batch of {} corrupt", self.id).into());
+                    }
                     Some(
                         code @ (Code::UnknownServerError
                         | Code::InvalidRequest

@@ -21,7 +21,10 @@ async fn inject(mut me: Actor, fault: Feature) -> Checked {
         if me.scene.are_faults_paused.get() {
             continue;
         }
-        let mode = if fault == Feature::BucketOutage {
+        let mode = if fault == Feature::BucketOutage && me.scene.plan.has(Feature::Zones) && me.rng.coin() {
+            use Fault::*;
+            FailureMode::RelayDownloads(me.pick(&[Unavailable, Hang, LostObject, ShortRead, CorruptRead]))
+        } else if fault == Feature::BucketOutage {
             FailureMode::Outage(me.pick(&[Fault::Unavailable, Fault::Stalled, Fault::Denied]))
         } else {
             FailureMode::Flaky(me.pick(&[5, 20, 50]))

@@ -52,6 +52,8 @@ pub enum Feature {
     BucketOutage,
     /// Continuous backup, with `tiered`. Restores are computed from the bucket, and some are made into a new cluster.
     Backup,
+    /// Three racks, topics with `replication.path=bucket`, and clients that name their zones.
+    Zones,
     /// Topics with a weaker durability than `fsync`.
     WeakDurability,
     /// Some or all client connections are QUIC streams.
@@ -229,6 +231,7 @@ impl Feature {
             Growth | SequenceReuse | Balancer | Reassignments | Throttles | MinIsr | SuccessiveKills | OneWay => {
                 nodes > 1
             }
+            Zones => nodes > 1,
             _ => self < StaleDisk || nodes > 1,
         }
     }
@@ -266,6 +269,16 @@ pub(super) fn draw_for_tiered_regions(seed: u64) -> impl Iterator<Item = Feature
     draw_each(seed, percents)
 }
 
+/// Lower seeds are recorded as regression tests, and have zones only on request.
+pub(super) fn has_zones(seed: u64) -> bool {
+    seed >= 7_000_000 && has_own_draw(seed, "zones", 25)
+}
+
+pub(super) fn draw_for_zones(seed: u64) -> impl Iterator<Item = Feature> {
+    use Feature::*;
+    draw_each(seed, [(Zones, 100), (FlakyBucket, 50), (BucketOutage, 50)])
+}
+
 fn draw_each<const N: usize>(seed: u64, percents: [(Feature, u64); N]) -> impl Iterator<Item = Feature> {
     percents.into_iter().filter(move |(it, percent)| has_own_draw(seed, &format!("{it:?}"), *percent)).map(|(it, _)| it)
 }
@@ -301,7 +314,7 @@ pub(super) fn draw_for_several_nodes(seed: u64, rng: &mut Rng) -> BTreeSet<Featu
     use Feature::*;
     let is_drawn = |it: &Feature| match *it {
         Idempotent | Consumers | ClockJumps | ClockDrift => false,
-        Tiered | Untiering | FlakyBucket | BucketOutage | Backup => false,
+        Tiered | Untiering | FlakyBucket | BucketOutage | Backup | Zones => false,
         ShareGroups => has_share_groups(seed),
         WrongClock => seed >= 4_000_000 && has_own_draw(seed, "wrong clock", 15),
         Growth => seed >= 4_000_000 && has_own_draw(seed, "growth", 10),

@@ -120,6 +120,9 @@ impl Plan {
                 ("remote.log.backup.deleted.retention.ms", &self.backup_window_ms().to_string()),
             ]));
         }
+        if self.has(Feature::Zones) {
+            statics.extend(values(self.zone_settings(id)));
+        }
         if self.has(Feature::Moves) {
             let bytes = pick(&mut self.rng("moves after"), &["1", "16384"]);
             statics.extend(values([("core.connection.moves", "true"), ("core.connection.moves.bytes", bytes)]));

@@ -23,3 +23,4 @@ pub(crate) mod tiering;
 pub(crate) mod transactions;
 #[cfg(test)]
 mod wan;
+pub(crate) mod zones;

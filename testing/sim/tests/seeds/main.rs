@@ -9,3 +9,4 @@ mod produce_allocations;
 mod refused_batches;
 mod single_node;
 mod tiering;
+mod zones;

@@ -22,6 +22,7 @@ struct Cursor {
 
 /// Runs a series of producer ids, each for all partitions of one topic.
 pub(crate) async fn produce(mut me: Actor) -> Checked {
+    me.enter_zone();
     while !me.scene.is_ending.get() {
         me.sleep_about(200).await;
         let Some(id) = init_producer_id(&mut me).await? else { continue };

@@ -11,6 +11,7 @@ const WAITING_MAX: usize = 8;
 
 /// Each producer id has one batch, so the leader's producer state always has it.
 pub(crate) async fn produce(mut me: Actor) -> Checked {
+    me.enter_zone();
     let mut waiting: Vec<(Session, Batch, i64)> = Vec::new();
     while !me.scene.is_ending.get() {
         me.sleep_about(200).await;

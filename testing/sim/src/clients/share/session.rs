@@ -45,6 +45,10 @@ struct Session {
 
 pub(super) async fn run(mut me: Actor, member: Rc<Member>, node: i32) -> Checked {
     me.request_timeout_ms = LONG_REQUEST_TIMEOUT_MS;
+    if me.scene.plan.zone_of(&member.id).is_some() {
+        // A fetch at a former leader ends the steering of this client id, so no other client has it.
+        me.client_id = "queue,zone=b";
+    }
     while is_running(&me.scene) {
         me.sleep_about(150).await;
         if led_partitions(&me, &member, node).is_empty() {

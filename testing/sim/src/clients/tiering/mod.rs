@@ -80,6 +80,7 @@ pub(super) async fn switch(me: &mut Actor) -> Checked {
 
 /// Reads tiered partitions at any replica, from their log start offsets or from anywhere in their history.
 pub(crate) async fn read_history(mut me: Actor) -> Checked {
+    me.enter_zone();
     while !me.scene.is_ending.get() {
         me.sleep_about(400).await;
         let key = me.any_partition();

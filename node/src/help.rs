@@ -26,7 +26,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "rebuild-metadata",
         ],
     ),
-    ("Replication and migration", &["region", "mirror", "migrate", "hand-back"]),
+    ("Replication and migration", &["region", "zones", "mirror", "migrate", "hand-back"]),
     (
         "Kafka-compatible tools",
         &[

@@ -156,6 +156,12 @@ groups:
         annotations:
           summary: "The bucket is failing, and a disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
           action: "Fix the cause that `ringlog cluster status` names, add space, or throttle the producers. A full disk refuses them."
+      - alert: RinglogZoneFallback
+        expr: ringlog_zone_fallback_seconds > 300
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has been replicating across zones without the bucket for over five minutes."
+          action: "`ringlog cluster status` names the cause. No record is at risk, but the traffic costs more until it is fixed."
       - alert: RinglogBucketDamaged
         expr: ringlog_remote_damaged_objects > 0
         for: 15m

@@ -45,6 +45,9 @@ def test_the_resources_match_kubernetes_schemas(tmp_path):
     (BUCKET | {"config": {"remote.log.storage.url": "s3://other"}}, "sets remote.log.storage.url itself"),
     ({"backup": BACKUP["backup"]}, "backup.enabled needs tieredStorage.url"),
     (BUCKET | {"backup": {"enabled": True}}, "and backup.secretName"),
+    (BUCKET | {"zones": {"windowMs": 100}}, "need rack.enabled and tieredStorage.url"),
+    ({"zones": {"windowMs": 5}}, "/zones/windowMs"),
+    ({"zones": {"subnets": {"a": ["10.0.0.0"]}}}, "/zones/subnets/a/0"),
     ({"podLabels": {"app.kubernetes.io/name": "kafka"}}, "sets the label app.kubernetes.io/name itself"),
     ({"sidecars": [{"name": "agent"}]}, "/sidecars/0"),
     ({"decommissioned": [2]}, "cluster recommission 2"),
@@ -59,6 +62,13 @@ def test_bad_values_are_refused(tmp_path, values, message):
 def test_the_backup_is_off_unless_config_enables_it_as_in_release_0_4(tmp_path, config, value):
     lines = settings(render(tmp_path, BUCKET | {"config": config})).splitlines()
     assert [it for it in lines if it.startswith("remote.log.backup.enable=")] == [f"remote.log.backup.enable={value}"]
+
+
+def test_the_zones_values_become_settings(tmp_path):
+    zones = {"subnets": {"a": ["10.0.0.0/20", "2001:db8::/32"], "b": ["10.0.16.0/20"]}, "windowMs": 100}
+    lines = settings(render(tmp_path, BUCKET | {"rack": {"enabled": True}, "zones": zones})).splitlines()
+    assert {"client.rack.subnets=a=10.0.0.0/20,a=2001:db8::/32,b=10.0.16.0/20", "replication.bucket.window.ms=100"} <= set(lines)
+    assert not re.search(r"client\.rack|replication\.bucket", settings(render(tmp_path, BUCKET)))
 
 
 def test_a_setting_restarts_the_pods_and_scaling_does_not(tmp_path):

@@ -40,6 +40,10 @@ pub(crate) enum AddedCommand {
     /// the backup, and so ends the old cluster's uploads; --drill does not.
     #[command(after_help = super::restore::EXAMPLES)]
     Restore(super::restore::RestoreArgs),
+    /// Estimate what replication through the bucket would save on traffic between zones.
+    ///
+    /// It measures the current traffic, and changes nothing. Every broker needs broker.rack.
+    Zones(cli::internal::ZonesArgs),
     /// `schemas`, and Confluent's console tools.
     #[command(flatten)]
     Registry(cli::internal::RegistryCommand),
@@ -91,6 +95,7 @@ impl AddedCommand {
             AddedCommand::RebuildMetadata(args) => cli::io::on_process(|io| args.run(io)),
             AddedCommand::Backup(args) => cli::io::on_process(|io| args.run(io)),
             AddedCommand::Restore(args) => cli::io::on_process(|io| args.run(io)),
+            AddedCommand::Zones(args) => cli::io::on_process(|io| args.run(io)),
             AddedCommand::Registry(command) => cli::io::on_process(|io| command.run(io)),
             AddedCommand::PreviewLoss(paths) => ExitCode::from(crate::verify::preview_all(paths).exit_code()),
         }

@@ -20,6 +20,7 @@ mod retention;
 mod shares;
 mod summary;
 mod write_path;
+mod zones;
 
 pub use probe::{Probe, ProbeSender, ShardReading};
 pub(crate) use probe::{Supplement, SupplementSlot};
@@ -313,6 +314,7 @@ impl Node for NodeMonitor {
             regions::families(&readings, out);
             retention::families(&readings, out);
             shares::families(&readings, out);
+            zones::families(&readings, out);
             client_memory::families(&readings, out);
             self.registry.expose(out);
             remote_storage::families(self.bucket_counters.get().map(|counters| &**counters), &readings, out);

@@ -68,6 +68,7 @@ pub(crate) struct Supplement {
     pub(crate) shares: ShareCounters,
     pub(crate) client_memory: Vec<broker::internal::MemoryUsage>,
     pub(crate) tiers: protocol::tiers::Report,
+    pub(crate) zones: protocol::internal::calls::zones::Response,
     pub(crate) commits: engine::internal::FlushStats,
     pub(crate) turn_times: engine::internal::LatencyHistogram,
     /// Messages sent to other shards.

@@ -97,6 +97,7 @@ fn node_problems(
     }
     problems.extend(super::latent_problems::problems(readings).into_iter().map(|text| ((false, text), Subject::Log)));
     problems.extend(super::remote_storage::problems(readings));
+    problems.extend(super::zones::problem(readings));
 
     for log_dir in log_dirs {
         if !log_dir.is_online {

@@ -94,6 +94,7 @@ where
             shares: self.broker.share_counters(),
             client_memory: self.broker.memory_usage(),
             tiers: self.broker.tier_report(),
+            zones: self.broker.zone_report(),
             read_cache_bytes: self.broker.store().logs.read_cache_bytes(),
             commits: self.broker.store().logs.flush_stats(),
             turn_times: self.turn_times,

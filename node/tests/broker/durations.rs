@@ -7,8 +7,9 @@ use std::time::Duration;
 /// The value names of durations. Kafka's tools name the unit of a bare number.
 const DURATIONS: [&str; 3] = ["DURATION", "MS", "MINUTES"];
 /// The value names of numbers that are not durations.
-const NUMBERS: [&str; 13] = [
-    "BYTES", "EPOCH", "FRACTION", "ID", "ID,…", "LEVEL", "N", "N,…", "NODE_ID", "OFFSET", "RATE", "RECORDS", "VERSION",
+const NUMBERS: [&str; 14] = [
+    "BYTES", "EPOCH", "FRACTION", "ID", "ID,…", "LEVEL", "N", "N,…", "NODE_ID", "OFFSET", "PRICE", "RATE", "RECORDS",
+    "VERSION",
 ];
 /// Words in an option's name or value name that mark a duration, whatever its type is.
 const TIME_WORDS: [&str; 19] = [

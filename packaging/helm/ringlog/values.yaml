@@ -96,6 +96,13 @@ rack:
   # A change applies at a pod's next restart.
   byNode: {}
 
+# For topics with replication.path=bucket (docs/zones.md). Needs rack.enabled and tieredStorage.url.
+zones:
+  # The clients' subnets by zone, as in {eu-west-1a: [10.0.0.0/20]}. A client's own token takes precedence.
+  subnets: {}
+  # The interval between a pod's uploads, from 10 to 1000. 0 keeps the default of 250.
+  windowMs: 0
+
 external:
   # A listener for clients outside Kubernetes, with one Service for each pod.
   enabled: false

@@ -47,6 +47,7 @@ pub mod topics;
 pub mod transactions;
 pub mod usage;
 mod watch;
+mod zones;
 pub mod zookeeper;
 
 /// For the `ringlog` binary only. It can change in any release.
@@ -55,6 +56,7 @@ pub mod internal {
     pub use crate::backup::BackupArgs;
     pub use crate::cluster::features::initial::InitialLevelArgs;
     pub use crate::registry::{ConfluentApplet, RegistryCommand};
+    pub use crate::zones::ZonesArgs;
 }
 
 pub use ::client::progress;

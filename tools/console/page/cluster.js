@@ -1,7 +1,7 @@
 // The pages about the whole: overview, cluster, unhealthy partitions and log.
 import { get, poll, session } from "./api.js";
 import { chart } from "./chart.js";
-import { address, duration, field, h, number, refresh, select } from "./parts.js";
+import { address, bytes, duration, field, h, number, refresh, select } from "./parts.js";
 import { claim } from "./stale.js";
 import { linked, numeric, searchable, status, table, textual } from "./table.js";
 import { byteRate, recordRate, throughput } from "./traffic.js";
@@ -63,11 +63,26 @@ export const unhealthyTable = (/** @type {UnhealthyPartition[]} */ rows) => tabl
   textual("Reason", (it) => it.why),
 ]);
 
+const zoneTraffic = (/** @type {ZoneTraffic[]} */ rows) => [
+  h("h2", {}, "Traffic between zones"),
+  h("p", { class: "faint" }, "Since each node started. Other clients name no zone, or another than their broker's."),
+  table("Traffic between zones", rows, [
+    linked("Topic", "topic", (it) => it.topic),
+    textual("Path", (it) => it.path),
+    numeric("Across zones", (it) => it.cross_zone_bytes, bytes),
+    numeric("Other clients", (it) => it.other_client_bytes, bytes),
+    numeric("Uploaded", (it) => it.uploaded_bytes, bytes),
+    numeric("PUTs", (it) => Math.round(it.puts)),
+    numeric("GETs", (it) => Math.round(it.gets)),
+  ]),
+];
+
 export function cluster(/** @type {AbortSignal} */ signal) {
   const region = h("div");
   poll(signal, region, 5, async () => {
-    const { cluster_id, quorum, nodes, problems, unhealthy_partitions: partitions } = await get("cluster", {}, signal);
+    const { cluster_id, quorum, nodes, problems, unhealthy_partitions: partitions, zones } = await get("cluster", {}, signal);
     const reasons = problems.map((text) => ({ harm: !quorum, text, href: nodeOf(text) ? `#/broker?name=${nodeOf(text)}` : "#/brokers" }));
+    for (const text of zones?.warnings ?? []) reasons.push({ harm: false, text, href: "#/brokers" });
     const harm = partitions.some((it) => it.state !== "under-replicated");
     if (partitions.length) reasons.push({ harm, text: `unhealthy partitions: ${number(partitions.length)}`, href: "#/unhealthy" });
 
@@ -80,7 +95,7 @@ export function cluster(/** @type {AbortSignal} */ signal) {
       numeric("Metadata lag", (it) => it.lag),
       numeric("Last fetch", (it) => it.fetched_ms_ago, duration),
       textual("Version", buildOf),
-    ]), h("h2", {}, "Unhealthy partitions"), unhealthyTable(partitions));
+    ]), h("h2", {}, "Unhealthy partitions"), unhealthyTable(partitions), ...(zones ? zoneTraffic(zones.topics) : []));
   });
   return [region];
 }

@@ -96,7 +96,10 @@ interface ClusterStatus {
   topic_count: number;
   partition_count: number;
   unhealthy_partitions: UnhealthyPartition[];
+  zones?: { topics: ZoneTraffic[]; warnings: string[] };
 }
+
+interface ZoneTraffic { topic: string; path: string; cross_zone_bytes: Int64; other_client_bytes: Int64; uploaded_bytes: Int64; puts: number; gets: number }
 
 interface ClusterNode {
   id: number;

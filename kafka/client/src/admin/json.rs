@@ -49,6 +49,9 @@ pub fn status(status: &Status) -> Value {
             node["tiered_storage"] = node_tiers(report);
         }
     }
+    if let Some(zones) = &status.zones {
+        document["zones"] = zones.to_json();
+    }
     if let Some(backup) = status.backup() {
         document["backup"] = json!({
             "restore_point_age_ms": backup.has_restore_point.then_some(backup.age_ms),

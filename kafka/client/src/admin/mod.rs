@@ -21,3 +21,4 @@ pub mod topics;
 pub mod traffic;
 pub mod transactions;
 pub mod users;
+pub mod zones;

@@ -40,7 +40,10 @@ pub(super) fn remove_tiering(snapshot: &mut Snapshot) {
     }
 }
 
-/// Whether this is a topic's or a broker's setting of tiered storage or of the backup.
+/// Whether this is a topic's or a broker's setting that makes it use the bucket.
 pub(super) fn is_about_bucket(key: &str) -> bool {
-    key == EVER_TIERED || ["remote.", "local.retention.", "log.local.retention."].iter().any(|it| key.starts_with(it))
+    key == EVER_TIERED
+        || ["remote.", "replication.path", "local.retention.", "log.local.retention."]
+            .iter()
+            .any(|it| key.starts_with(it))
 }

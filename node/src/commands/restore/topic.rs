@@ -20,6 +20,7 @@ use cli::progress::{Progress, bytes, counted};
 use client::admin::configs::resource::{Change, Kind, Resource};
 use client::admin::tiers::Scope;
 use client::admin::topics::change::{self, NewTopic};
+use client::admin::zones;
 use client::{Error, Isolation, OffsetSpec, TopicPartition, Topics};
 use protocol::batch::{BatchView, Marker, iter_batches, patch, set_producer_id};
 use protocol::btree::CollectBTree;
@@ -149,6 +150,14 @@ fn create(target: &mut Target, topic: &Topic, name: &str, mark: &str, io: &mut I
     }
 
     let mut result = change::create(&mut target.client, &new, false);
+    if let Err(error) = &result
+        && error.code() == Some(ErrorCode::InvalidConfig)
+        && new.configs.iter().any(|(key, _)| key == zones::PATH)
+    {
+        io.notice(format!("{name} is restored without {}: {error}", zones::PATH));
+        new.configs.retain(|(key, _)| key != zones::PATH);
+        result = change::create(&mut target.client, &new, false);
+    }
     if let Err(error) = &result
         && error.code() == Some(ErrorCode::InvalidConfig)
         && new.configs.iter().any(|(key, _)| key == TIERED)

@@ -78,6 +78,8 @@ labels:
     {{- fail "sasl.users: ringlog-node is reserved for the nodes" }}
   {{- else if and .rack.byNode (not .rack.enabled) }}
     {{- fail "rack.byNode needs rack.enabled" }}
+  {{- else if and (or (.zones).subnets (.zones).windowMs) (not (and .rack.enabled .tieredStorage.url)) }}
+    {{- fail "zones.subnets and zones.windowMs need rack.enabled and tieredStorage.url" }}
   {{- else if and .external.enabled (not $authenticates) (not .external.allowUnauthenticated) }}
     {{- fail "the external listener would be open to anyone; set sasl.secretName, tls.clientAuth=required or external.allowUnauthenticated" }}
   {{- else if and .external.enabled (eq .external.type "LoadBalancer") (not (contains "{id}" .external.host)) }}

@@ -56,6 +56,19 @@ remote.log.backup.enable=false
 {{- end }}
 {{- end }}
 
+{{- with (.Values.zones).subnets }}
+{{- $pairs := list }}
+{{- range $zone, $subnets := . }}
+  {{- range $subnets }}
+    {{- $pairs = append $pairs (printf "%s=%s" $zone .) }}
+  {{- end }}
+{{- end }}
+client.rack.subnets={{ join "," $pairs }}
+{{- end }}
+{{- with (.Values.zones).windowMs }}
+replication.bucket.window.ms={{ int . }}
+{{- end }}
+
 {{- if .Values.sasl.secretName }}
 sasl.enabled.mechanisms=SCRAM-SHA-512
 sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512

@@ -20,8 +20,17 @@ const SOURCE: &str = "mirror.source";
 const ALWAYS_COPIED: [&str; 5] =
     ["cleanup.policy", "max.message.bytes", "message.timestamp.type", "retention.bytes", "retention.ms"];
 /// Prefixes of the configs that are not copied, because they depend on the source's machines. See also [`tiering`].
-const NEVER_COPIED: [&str; 8] =
-    ["compression.validate", "durability", "flush.", "follower.", "leader.", "local.", "mirror.", "remote."];
+const NEVER_COPIED: [&str; 9] = [
+    "compression.validate",
+    "durability",
+    "flush.",
+    "follower.",
+    "leader.",
+    "local.",
+    "mirror.",
+    "remote.",
+    "replication.path",
+];
 
 /// A source topic, and the target's topic of the same name.
 pub(super) struct Pair {

@@ -35,6 +35,7 @@ pub const TOPIC: &[&str] = &[
     "remote.log.copy.disable",
     "remote.log.delete.on.disable",
     "remote.storage.enable",
+    "replication.path",
     "retention.bytes",
     "retention.ms",
     "segment.bytes",

@@ -5,6 +5,7 @@ use crate::admin::configs::resource::{BROKER_DEFAULTS, Kind, Resource};
 use crate::admin::quorum::{self, Quorum};
 use crate::admin::tiers::{BackupStatus, Report};
 use crate::admin::topics::read;
+use crate::admin::zones;
 use crate::{Address, Client, Error, Settings, Topics};
 use protocol::ErrorCode;
 use protocol::build::Build;
@@ -31,6 +32,8 @@ pub struct Status {
     pub builds: BTreeMap<i32, Build>,
     /// By node id, for the brokers that have a bucket or know of a tiered topic.
     pub tiers: BTreeMap<i32, Report>,
+    /// The traffic between zones, if a topic has `replication.path=bucket`.
+    pub zones: Option<zones::Summary>,
     hidden: Vec<String>,
 }
 
@@ -56,6 +59,8 @@ pub fn status(client: &mut Client) -> Result<Status, Error> {
     let mut status = collect_with_retry(client)?;
     status.tiers = super::hidden::tiers(client, &status);
     status.hidden = super::hidden::problems(client, &status);
+    let brokers = Vec::from_iter(super::hidden::reporting_brokers(&status).map(|(id, _)| *id));
+    status.zones = zones::summarize(client, &status, &brokers);
 
     for (id, node) in &mut status.picture.nodes {
         let is_failing = status.tiers.get(id).is_some_and(|report| report.outage.is_some());
@@ -120,6 +125,7 @@ fn collect_status(client: &mut Client) -> Result<Status, Error> {
         picture: ClusterSnapshot { cluster_id: registered.cluster_id, quorum, nodes, topics },
         builds,
         tiers: BTreeMap::new(),
+        zones: None,
         hidden: Vec::new(),
     })
 }

@@ -81,7 +81,7 @@ pub(super) fn tiers(client: &mut Client, status: &Status) -> BTreeMap<i32, Repor
 }
 
 /// The brokers that have Ringlog's private resources, and will respond.
-fn reporting_brokers(status: &Status) -> impl Iterator<Item = (&i32, &Node)> + Clone {
+pub(super) fn reporting_brokers(status: &Status) -> impl Iterator<Item = (&i32, &Node)> + Clone {
     status.picture.nodes.iter().filter(move |(id, node)| {
         node.is_broker
             && !node.is_fenced

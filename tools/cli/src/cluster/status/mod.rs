@@ -2,6 +2,7 @@
 
 mod one_cluster;
 mod schema_registry;
+mod zones;
 
 use super::{grouped, joined};
 use crate::client::Client;
@@ -57,7 +58,11 @@ pub fn run(args: &StatusArgs, io: &mut Io<'_>) -> Outcome {
                     writeln!(io.out, "{line}")?;
                 }
                 warn_of_unreplicated_internal_topics(snapshot, io);
-                print_partitions(snapshot, &findings, if args.all { usize::MAX } else { SHOWN_MAX }, io)
+                let shown = if args.all { usize::MAX } else { SHOWN_MAX };
+                if let Some(summary) = &status.zones {
+                    zones::print(summary, shown, io)?;
+                }
+                print_partitions(snapshot, &findings, shown, io)
             }
         }
     })?;

@@ -184,6 +184,8 @@ class BucketProxy(Stoppable):
 
     * `delay_s` delays each request;
     * `fails` is a regular expression for "METHOD TARGET". Matching requests get 503, and have no effect;
+    * `delays_s` has further delays, by such expressions;
+    * `loses` is another. The objects of matching PUTs are deleted before the response, which reports success (S3 only);
     * `corrupts` is another. Matching requests have one bit of their response's body flipped;
     * `damages` is another. Matching requests have one bit of their own body flipped;
     * `failure_rate` is the share of requests that get 503, half of them after they have taken effect;
@@ -197,6 +199,7 @@ class BucketProxy(Stoppable):
         self.bucket, self.requests = bucket, []
         self.delay_s, self.fails, self.corrupts, self.ignores_conditions = 0.0, None, None, False
         self.damages, self.failure_rate, self.rejects_quoted_etags, self._random = None, 0.0, False, random.Random(1)
+        self.delays_s, self.loses = {}, None
         self._is_responsive = threading.Event()
         self._is_responsive.set()
 
@@ -228,9 +231,11 @@ class BucketProxy(Stoppable):
         def matches(pattern: str | None) -> bool:
             return pattern is not None and re.search(pattern, " ".join(request)) is not None
 
+        # Chosen first, so that a test that has seen this request can change the delays for the next.
+        own_delay_s = sum(seconds for pattern, seconds in list(self.delays_s.items()) if matches(pattern))
         self.requests.append(request)
         self._is_responsive.wait()
-        time.sleep(self.delay_s)
+        time.sleep(self.delay_s + own_delay_s)
         failure = Response(503, [], b"<Error><Code>ServiceUnavailable</Code><Message>Injected failure</Message></Error>")
         draw = self._random.random()
         if matches(self.fails) or draw < self.failure_rate / 2:
@@ -241,6 +246,8 @@ class BucketProxy(Stoppable):
         if self.ignores_conditions and request.method == "PUT":
             headers = {name: value for name, value in headers.items() if name not in ("if-match", "if-none-match")}
         response = self.bucket.forward(request, headers, flipped(body) if matches(self.damages) else body)
+        if request.method == "PUT" and matches(self.loses):
+            assert self.bucket.forward(Request("DELETE", request.target), {}, b"").status == 204
         if draw < self.failure_rate:
             return failure
         return response._replace(body=flipped(response.body)) if matches(self.corrupts) and response.body else response

@@ -161,6 +161,7 @@ with_go() {
   cd "$cache/franz-go"
   cp "$here"/go/* .
   go build -mod=mod -o bin/logins .
+  go build -mod=mod -o bin/counter counter.go
   go test -mod=mod -c -vet=off -o bin/kgo.test github.com/twmb/franz-go/pkg/kgo
   stamp franz-go "$here"/go/*
 }

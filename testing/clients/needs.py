@@ -18,7 +18,8 @@ ARTIFACTS = pathlib.Path(os.environ.get("RINGLOG_ARTIFACTS", pathlib.Path(__file
 #: The Debian package of each program.
 PACKAGES = {
     "chromium": "chromium", "curl": "curl", "ip": "iproute2", "kcat": "kcat", "kinit": "krb5-user", "mkfs.ext4": "e2fsprogs",
-    "nsenter": "util-linux", "openssl": "openssl", "unshare": "util-linux", "skopeo": "skopeo", "socat": "socat", "systemd-analyze": "systemd", "umoci": "umoci",
+    "nsenter": "util-linux", "openssl": "openssl", "unshare": "util-linux", "skopeo": "skopeo", "socat": "socat", "ss": "iproute2",
+    "systemd-analyze": "systemd", "umoci": "umoci",
 }
 
 #: The toolchain of each program that Debian has only in an older version.

@@ -24,7 +24,7 @@ const SIZES: Units = &[
 
 /// Converts a value with a unit to the plain number that brokers expect. Other values are returned unchanged.
 pub fn plain(setting: &str, value: &str) -> String {
-    let number = match setting.rsplit('.').next() {
+    let number = match setting.trim_end_matches(".per.second").rsplit('.').next() {
         Some("ms") => duration_ms(value),
         Some("bytes") => parse_scaled(value, SIZES),
         _ => None,
@@ -88,6 +88,7 @@ mod tests {
             ("retention.ms", "1GB", "1GB"),
             ("retention.ms", "soon", "soon"),
             ("segment.bytes", "512 MiB", "536870912"),
+            ("replication.bucket.min.bytes.per.second", "2MiB", "2097152"),
             ("retention.bytes", "1GB", "1000000000"),
             ("retention.bytes", "20KB", "20000"),
             ("retention.bytes", "7d", "7d"),

@@ -68,6 +68,7 @@ fn every_broker_needs_ringlog_a_bucket_and_a_rack_and_the_level_must_be_finalize
         (Node::Kafka, 0, "[2] run Kafka"),
         (Node::NoBucket, RELAY_SINCE, "Restart [2] with remote.log.storage.url"),
         (Node::NoRack, RELAY_SINCE, "Restart [2] with broker.rack"),
+        (Node::NoRack, RELAY_SINCE - 1, "broker.rack. It also needs ringlog.version 3"),
         (Node::FencedWithEmptyRack, RELAY_SINCE, "Restart [2] with broker.rack"),
         (Node::Ready, RELAY_SINCE - 1, "upgrade --feature ringlog.version=3"),
         (Node::Ready, RELAY_SINCE, ""),

@@ -21,23 +21,29 @@ impl Plan {
         let kafka = lacking(&|id| self.image.is_ringlog(id));
         let without_bucket = lacking(&|id| self.image.has_bucket(id));
         let without_rack = lacking(&|id| self.image.rack(id).is_some_and(|rack| !rack.is_empty()));
-        let need = if INTERNAL_TOPICS.contains(&name) {
-            format!("an ordinary topic, but {name} is internal.")
+        let invalid =
+            |need: &str| Err(Rejection::new(ErrorCode::InvalidConfig, format!("{PATH}={BUCKET} needs {need}")));
+        if INTERNAL_TOPICS.contains(&name) {
+            return invalid(&format!("an ordinary topic, but {name} is internal."));
         } else if !kafka.is_empty() {
-            format!("Ringlog on every broker, but {kafka:?} run Kafka.")
-        } else if !without_bucket.is_empty() {
-            format!("a bucket on every broker. Restart {without_bucket:?} with {URL}.")
-        } else if !without_rack.is_empty() {
-            format!("the zone of every broker. Restart {without_rack:?} with broker.rack.")
-        } else if !self.image.supports_relay() {
-            format!(
+            return invalid(&format!("Ringlog on every broker, but {kafka:?} run Kafka."));
+        }
+
+        // All are named together, so that one rolling restart is enough.
+        let mut needs = Vec::new();
+        if !without_bucket.is_empty() {
+            needs.push(format!("a bucket on every broker. Restart {without_bucket:?} with {URL}."));
+        }
+        if !without_rack.is_empty() {
+            needs.push(format!("the zone of every broker. Restart {without_rack:?} with broker.rack."));
+        }
+        if !self.image.supports_relay() {
+            needs.push(format!(
                 "{RINGLOG_VERSION} {RELAY_SINCE}, which prevents a rollback to release 0.4 or to Kafka. Run: ringlog \
                  kafka-features --bootstrap-server HOST:PORT upgrade --feature {RINGLOG_VERSION}={RELAY_SINCE}"
-            )
-        } else {
-            return Ok(());
-        };
-        Err(Rejection::new(ErrorCode::InvalidConfig, format!("{PATH}={BUCKET} needs {need}")))
+            ));
+        }
+        if needs.is_empty() { Ok(()) } else { invalid(&needs.join(" It also needs ")) }
     }
 
     /// Why `ringlog.version` cannot be lowered to `level`.

@@ -24,9 +24,12 @@ async function produce(kafka, name, topic, isTransactional) {
     await transaction[end]()
   }
 
+  // KafkaJS's consumer begins one aborted transaction per record (filterAbortedMessages.js), so it returns aborted records
+  // if a fetch starts within two of them. Only one producer aborts.
+  const aborts = isTransactional && name.endsWith('zoned')
   let n = 0
   for (; !ends; n++) {
-    if (isTransactional && n % 3 === 0) await transact(-1, 'abort')
+    if (aborts && n % 3 === 0) await transact(-1, 'abort')
     await (isTransactional ? transact(n, 'commit') : send(producer, n))
     console.log(`written ${name} ${n}`)
     await sleep(100)

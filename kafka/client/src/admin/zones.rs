@@ -18,7 +18,6 @@ pub const PATH: &str = "replication.path";
 /// The first `ringlog.version` at which it has an effect.
 const LEVEL_MIN: i16 = 3;
 const TIMEOUT: Duration = Duration::from_secs(10);
-const MICRO: f64 = 1e6;
 
 /// The sums over a node's shards, since it started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -87,12 +86,17 @@ pub fn report(client: &mut Client, broker: i32, timeout: Duration) -> Result<Rep
 
 /// A topic's part of the PUT requests.
 pub fn puts(traffic: &ZoneTraffic) -> f64 {
-    traffic.micro_puts as f64 / MICRO
+    requests(traffic.micro_puts)
 }
 
 /// A topic's part of the GET requests.
 pub fn gets(traffic: &ZoneTraffic) -> f64 {
-    traffic.micro_gets as f64 / MICRO
+    requests(traffic.micro_gets)
+}
+
+/// Each batch's part is rounded up, so the last digits mean nothing.
+fn requests(micros: u64) -> f64 {
+    (micros / 10_000) as f64 / 100.0
 }
 
 /// The rest of a sentence that begins with a node.
@@ -135,7 +139,21 @@ pub(super) fn summarize(client: &mut Client, status: &Status, brokers: &[i32]) -
     let racks = snapshot.nodes.iter().filter(|(_, node)| node.is_broker);
     let racks = Vec::from_iter(racks.map(|(id, node)| (*id, node.rack.as_deref().unwrap_or_default())));
     warnings.extend(obstacles(level, &racks, &without_bucket));
+    if warnings.is_empty() {
+        warnings.extend(never_uploaded(&through_bucket, &topics));
+    }
     Some(Summary { through_bucket, topics, warnings })
+}
+
+/// Explains the commonest surprise of a first trial, which has little traffic.
+fn never_uploaded(through_bucket: &[String], topics: &BTreeMap<String, ZoneTraffic>) -> Option<String> {
+    let traffic = || through_bucket.iter().filter_map(|name| topics.get(name));
+    (traffic().any(|it| it.cross_zone_bytes > 0) && traffic().all(|it| it.uploaded_bytes == 0)).then(|| {
+        format!(
+            "{PATH}=bucket has uploaded nothing yet. Batches under 256 bytes go directly, and so do all on a node that \
+             receives less than replication.bucket.min.bytes.per.second"
+        )
+    })
 }
 
 /// Why the setting has no effect. `racks` has each broker's, which is empty if it has none.
@@ -173,6 +191,15 @@ mod tests {
         }
         assert_eq!(puts(&report.topics["t"]), 1.5);
         assert_eq!(report.fallback.unwrap().for_ms, 9);
+    }
+
+    #[test]
+    fn only_traffic_without_any_upload_is_explained() {
+        let is_explained = |cross_zone_bytes, uploaded_bytes| {
+            let traffic = ZoneTraffic { cross_zone_bytes, uploaded_bytes, ..ZoneTraffic::default() };
+            never_uploaded(&["t".to_owned()], &BTreeMap::from([("t".to_owned(), traffic)])).is_some()
+        };
+        assert_eq!([is_explained(0, 0), is_explained(9, 0), is_explained(9, 1)], [false, true, false]);
     }
 
     #[test]

@@ -165,7 +165,7 @@ impl Inner {
             Err(BucketError::Missing) => {
                 let writer = section.object.node_id;
                 return Err(Failure::Corrupt(format!(
-                    "{key} is missing: check that broker {writer} has the same bucket"
+                    "{key} is missing: check that this broker and broker {writer} have the same bucket"
                 )));
             }
             Err(error) => return Err(error.into()),

@@ -164,7 +164,7 @@ fn a_failed_download_is_neither_retried_nor_cached() {
 fn a_missing_object_names_its_writer() {
     let found = locations(&run(&nodes().0, upload(1, 10)));
     let message = run(&nodes().0, Download(found)).1.unwrap_err().to_string();
-    assert!(message.contains("is missing: check that broker 1 has the same bucket"), "{message}");
+    assert!(message.contains("is missing: check that this broker and broker 1 have the same bucket"), "{message}");
 }
 
 #[test]

@@ -181,7 +181,9 @@ fn verdict(layout: &Layout, topic_count: usize, total: Costs) -> String {
     } else if bucket >= SAVING_MIN {
         format!("The bucket would save {bucket:.2} a month, and {zoned:.2} with clients that name their zones.")
     } else if zoned >= SAVING_MIN {
-        format!("The bucket alone would save nothing. Clients that name their zones would save {zoned:.2} a month.")
+        format!("The bucket would save {zoned:.2} a month, but only with clients that name their zones.")
+    } else if zoned <= -SAVING_MIN {
+        format!("Nothing would be saved: the bucket would cost {:.2} a month more.", -zoned)
     } else {
         "Nothing would be saved at these rates, prices and replica placements.".to_owned()
     }

@@ -272,6 +272,14 @@ def test_weaker_acknowledgements_use_the_bucket_too(cluster, bucket, topic, node
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("node_id", [1, 2], ids=["leader", "entry"])
+def test_acks_1_waits_for_the_downloads_of_the_followers(cluster, bucket, topic, node_id):
+    with in_zone(cluster[node_id], topic) as connection, fault(bucket, "delays_s", {DOWNLOADS: 1}):
+        assert connection.produce(batch_of(A), acks=1).error == 0
+        assert raw.latest_offset(cluster[1].address, topic, 0) == 1
+
+
+@pytest.mark.full
 def test_a_producer_cannot_store_a_reference(cluster, topic):
     forged = bytearray(batch_of(b"x" * 33))
     forged[16] = ord("R")

@@ -1,5 +1,6 @@
 """`replication.path=bucket` when the bucket or a node fails, and the objects that are left afterwards."""
 import contextlib
+import signal
 import time
 
 import pytest
@@ -54,6 +55,24 @@ def test_an_entry_does_not_resend_a_batch_whose_leader_has_died(tmp_path, faulty
         assert cluster.read("t", **zone(2)) == {0: [B]}
         with Connection(cluster[2].address, "t", zone(1)["client.id"]) as orphan:
             assert orphan.leaders() == [(3, 1)], "a zone without an in-sync replica uses the leader"
+
+
+def test_a_paused_entry_does_not_write_a_batch_after_newer_ones(tmp_path, faulty_bucket):
+    with zoned.cluster(tmp_path, faulty_bucket, {"replica.lag.time.max.ms": 3000}) as cluster:
+        create(cluster, "t")
+        with in_zone(cluster[2], "t") as entry, in_zone(cluster[1], "t") as leader:
+            assert entry.produce(batch_of(b"first")).error == 0
+            cluster[2].process.send_signal(signal.SIGSTOP)
+            try:
+                # Too small for the bucket, so that the entry forwards it before it hears of the new ISR.
+                entry.send_produce(batch_of(b"stale"))
+                assert leader.produce(batch_of(b"newer")).error == 0
+            finally:
+                cluster[2].process.send_signal(signal.SIGCONT)
+            assert entry.is_closed() or entry.produced().error != 0
+
+        cluster.await_isr("t", 3)
+        assert cluster.read("t") == {0: [b"first", b"newer"]}
 
 
 def test_a_node_starts_and_catches_up_while_the_bucket_hangs(tmp_path, faulty_bucket):

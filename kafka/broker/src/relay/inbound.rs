@@ -4,8 +4,8 @@
 use super::transfers::{TransferId, Transfers};
 use super::wire::{Forward, Verdict};
 use super::{Output, Outputs};
-use crate::io::{ConnId, Origin, Timer};
-use crate::metadata::MetadataImage;
+use crate::io::{ConnId, Origin, PartitionKey, Timer};
+use crate::metadata::{MetadataImage, PartitionImage};
 use crate::partition::request::{PartitionRequest, PartitionResponse, ReplyTo};
 use crate::request::Header;
 use crate::store::Chunk;
@@ -129,9 +129,9 @@ impl<C: Chunk> Inbound<C> {
         let mut running =
             Running { origin, header, results: Vec::new(), missing: 0, deadline_ms: timer.after(WAIT_MS) };
         for (slot, (key, request)) in SLOTS.zip(forward.parts) {
-            let topic = image.topic_by_id(key.topic).filter(|it| !it.internal && it.partition(key.index).is_some());
-            running.results.push(topic.is_none().then_some(Err(ErrorCode::NotLeaderOrFollower)));
-            if topic.is_some() {
+            let is_accepted = state_for(image, key, forward.entry).is_some();
+            running.results.push((!is_accepted).then_some(Err(ErrorCode::NotLeaderOrFollower)));
+            if is_accepted {
                 running.missing += 1;
                 outputs.push_back(Output::Submit(
                     ReplyTo { shard: origin.shard, request_id: self.last_id, slot },
@@ -161,8 +161,9 @@ impl<C: Chunk> Entry<C> {
         loop {
             let next = self.waiting.front_mut()?;
             self.is_refusing &= !next.forward.is_resent;
-            let is_not_led =
-                |(key, _): &(_, _)| image.partition(*key).is_none_or(|it| it.leader != image.settings().node_id);
+            let is_not_led = |(key, _): &(_, _)| {
+                state_for(image, *key, next.forward.entry).is_none_or(|it| it.leader != image.settings().node_id)
+            };
             if self.is_refusing {
                 next.download.into_iter().for_each(|id| transfers.forget(id));
             } else if image.end_offset() < next.forward.metadata_offset && next.forward.parts.iter().any(is_not_led) {
@@ -190,6 +191,13 @@ impl<C: Chunk> Entry<C> {
             outputs.push_back(Output::Respond(origin, header, Verdict::<C>::SendDirectly.encode()));
         }
     }
+}
+
+/// A partition's state, if `entry` may forward to it. One that has left the ISR may have been paused with a request that its
+/// client has since retried elsewhere, and followed with newer ones.
+fn state_for(image: &MetadataImage, key: PartitionKey, entry: i32) -> Option<&PartitionImage> {
+    let topic = image.topic_by_id(key.topic).filter(|topic| !topic.internal)?;
+    topic.partition(key.index).filter(|state| state.isr.contains(&entry))
 }
 
 impl<C: Chunk> Waiting<C> {

@@ -16,7 +16,7 @@ use protocol::ErrorCode;
 use protocol::batch::HEADER_LEN;
 use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 use rustc_hash::{FxBuildHasher, FxHashMap};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::BuildHasher;
 use tiering::relay::{Location, PIECE_BYTES_MAX, Piece};
 
@@ -300,28 +300,29 @@ impl<C: Chunk> Outbound<C> {
         }
 
         let Some(parts) = lane.sent.pop_front() else { unreachable!("each call ends once") };
-        match verdict {
-            Some(Verdict::Results(results)) if results.len() == parts.len() => {
-                for (part, result) in parts.iter().zip(results) {
-                    if let Ok(PartitionResponse::Fetch(fetched)) = &result {
-                        transfers.traffic.of(part.key.topic).cross_zone_bytes += fetched.size_bytes() as u64;
-                    }
-                    self.finish(part, part.result(result), outputs);
-                }
-            }
-            _ if channel == Channel::EntryQueries => {
-                parts.iter().for_each(|part| self.finish(part, part.failure(ErrorCode::NotLeaderOrFollower), outputs));
-            }
-            // The leader may have appended any of the batches. Those behind them must not overtake their retries.
+        let results = match verdict {
+            Some(Verdict::Results(results)) if results.len() == parts.len() => results,
+            _ if channel == Channel::EntryQueries => vec![Err(ErrorCode::NotLeaderOrFollower); parts.len()],
+            // The leader may have appended any of the batches.
             _ => {
                 marks::reached!("relay: the link to a leader broke with batches in flight");
-                let mut conns = Vec::from_iter(parts.iter().map(|part| part.conn));
-                conns.sort_unstable();
-                conns.dedup();
-                lane.unsent.iter_mut().for_each(|part| part.is_cancelled |= conns.binary_search(&part.conn).is_ok());
-                outputs.extend(conns.into_iter().map(Output::Fence));
-                parts.iter().for_each(|part| self.finish(part, part.failure(ErrorCode::RequestTimedOut), outputs));
+                vec![Err(ErrorCode::RequestTimedOut); parts.len()]
             }
+        };
+
+        // No replica has seen these batches fail, so none would keep those behind them from overtaking their retries.
+        let unanswered = parts.iter().zip(&results).filter(|(_, it)| it.is_err() && channel == Channel::EntryProduces);
+        let fenced = BTreeSet::from_iter(unanswered.map(|(part, _)| part.conn));
+        if !fenced.is_empty() {
+            lane.unsent.iter_mut().for_each(|part| part.is_cancelled |= fenced.contains(&part.conn));
+            outputs.extend(fenced.into_iter().map(Output::Fence));
+        }
+
+        for (part, result) in parts.iter().zip(results) {
+            if let Ok(PartitionResponse::Fetch(fetched)) = &result {
+                transfers.traffic.of(part.key.topic).cross_zone_bytes += fetched.size_bytes() as u64;
+            }
+            self.finish(part, part.result(result), outputs);
         }
     }
 
@@ -355,7 +356,8 @@ impl<C: Chunk> Lane<C> {
 
     fn send(&mut self, cx: &mut Context<'_>, leader: i32, channel: Channel, parts: Vec<Part<C>>) {
         let requests = parts.iter().map(|part| (part.key, &part.request));
-        let data = wire::encode_forward(cx.image.end_offset(), std::mem::take(&mut self.is_resending), requests);
+        let is_resent = std::mem::take(&mut self.is_resending);
+        let data = wire::encode_forward(cx.settings.node_id, cx.image.end_offset(), is_resent, requests);
         self.sent.push_back(parts);
 
         let purpose = RelayCall::Forward { leader, channel, generation: self.generation };

@@ -64,7 +64,7 @@ impl Routes {
         self.has_topics() || now_ms < self.hazard_until_ms
     }
 
-    /// The leader, if this broker forwards to it. It does so outside the ISR too, so that a change of the ISR fences nobody.
+    /// The leader, if this broker forwards to it.
     pub(crate) fn forwards_to(&self, image: &MetadataImage, key: PartitionKey) -> Option<i32> {
         let topic = self.is_relayed(key.topic).then(|| image.topic_by_id(key.topic))??;
         other_leader(image.settings().node_id, topic, key.index).map(|(leader, _)| leader)
@@ -81,9 +81,8 @@ impl Routes {
     }
 }
 
-/// The leader and its epoch, if broker `me` follows it.
+/// The leader and its epoch, if broker `me` is its in-sync follower.
 fn other_leader(me: i32, topic: &TopicImage, index: i32) -> Option<(i32, i32)> {
     let state = topic.partition(index)?;
-    (state.leader >= 0 && state.leader != me && state.replicas.contains(&me))
-        .then_some((state.leader, state.leader_epoch))
+    (state.leader >= 0 && state.leader != me && state.isr.contains(&me)).then_some((state.leader, state.leader_epoch))
 }

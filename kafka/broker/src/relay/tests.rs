@@ -90,13 +90,14 @@ fn tasks(transfers: &mut Transfers, image: &MetadataImage, mono_ms: u64) -> Vec<
 fn only_a_change_of_its_route_fences_the_older_connections_of_a_partition() {
     let change = || PartitionChangeRecord { topic_id: KEY.topic, partition_id: 0, ..Default::default() };
     let leader = |leader| -> Record { PartitionChangeRecord { leader, ..change() }.into() };
-    let cases: [(Record, Option<i32>, bool); 8] = [
+    let cases: [(Record, Option<i32>, bool); 9] = [
         (leader(3), Some(3), true),
         (leader(2), Some(2), true),
         (leader(1), None, true),
         (leader(-1), None, true),
         (path("direct"), None, true),
-        (PartitionChangeRecord { isr: Some(vec![2, 3]), ..change() }.into(), Some(2), false),
+        (PartitionChangeRecord { isr: Some(vec![2, 3]), ..change() }.into(), None, true),
+        (PartitionChangeRecord { isr: Some(vec![2, 1]), ..change() }.into(), Some(2), false),
         (record::partition(KEY.topic, 1, vec![3, 1], 0), Some(2), false),
         (record::remove_topic(KEY.topic), None, false),
     ];
@@ -181,4 +182,18 @@ fn transfers_end_without_the_service_and_its_late_reply_is_ignored() {
     transfers.expire(&mut timer(1750));
     transfers.handle_reply(ticket, Ok(uploaded(1)), 1, 1751);
     assert_eq!(transfers.poll_upload(upload), Some(None));
+}
+
+#[test]
+fn sweeps_follow_a_start_and_outlast_the_last_topic() {
+    let image = image_with(&STATICS);
+    let sweeps_s = |used_until_s: u64| {
+        let mut transfers = Transfers::default();
+        Vec::from_iter((0..4000).filter(|second| {
+            transfers.sweep_if_due(&image, Now { mono_ms: second * 1000, wall_ms: 0 }, *second < used_until_s);
+            matches!(transfers.poll_task(), Some((_, Task::Relay(_, RelayTask::Sweep))))
+        }))
+    };
+    assert_eq!(sweeps_s(0), [60, 3660]);
+    assert_eq!(sweeps_s(10), [30, 60, 90, 120, 150, 180, 210, 240, 270, 300, 3900]);
 }

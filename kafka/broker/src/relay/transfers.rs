@@ -11,7 +11,7 @@ use protocol::Uuid;
 use protocol::internal::calls::zones::Fallback;
 use rustc_hash::FxHashMap;
 use std::collections::{BTreeMap, VecDeque};
-use tiering::relay::{Body, Location, OBJECT_BYTES, Piece, RelayReply, RelayTask, Terms};
+use tiering::relay::{Body, Location, OBJECT_BYTES, Piece, RelayReply, RelayTask, SWEEP_AGE_MS, Terms};
 use tiering::request::Failure;
 use tiering::task::{Reply, Task};
 
@@ -29,8 +29,10 @@ const COLLECT_INTERVAL_MS: u64 = 5_000;
 const SWEEP_INTERVAL_MS: u64 = 30_000;
 /// The last topic's objects are too young for the next sweep, and the sweeping broker may change.
 const FREQUENT_SWEEPS_AFTER_USE_MS: u64 = 300_000;
-/// While no topic uses the feature. It finds what a crash has left just before the last one stopped.
+/// While no topic uses the feature.
 const RARE_SWEEP_INTERVAL_MS: u64 = 3_600_000;
+/// The last process may have left objects, even if no topic uses the feature any more. They are old enough by then.
+const FIRST_RARE_SWEEP_MS: u64 = SWEEP_AGE_MS + 15_000;
 
 /// The bodies that a shard downloads or holds at a time. Further downloads wait, in order.
 const DOWNLOAD_BYTES_MAX: usize = 32 << 20;
@@ -62,7 +64,8 @@ pub(crate) struct Transfers {
     outage: Option<Outage>,
     /// When to send [`RelayTask::Collect`]; `None` while the service holds nothing of this shard.
     collect_ms: Option<u64>,
-    last_sweep_ms: Option<u64>,
+    /// When the next sweep is due if they are frequent, and if not.
+    next_sweeps_ms: Option<(u64, u64)>,
     frequent_sweeps_until_ms: u64,
 }
 
@@ -237,11 +240,12 @@ impl Transfers {
             self.frequent_sweeps_until_ms = now.mono_ms + FREQUENT_SWEEPS_AFTER_USE_MS;
         }
         let is_frequent = now.mono_ms < self.frequent_sweeps_until_ms;
-        let last_ms = self.last_sweep_ms.get_or_insert(now.mono_ms);
-        if now.mono_ms < *last_ms + if is_frequent { SWEEP_INTERVAL_MS } else { RARE_SWEEP_INTERVAL_MS } {
+        let (frequent_ms, rare_ms) =
+            *self.next_sweeps_ms.get_or_insert((now.mono_ms + SWEEP_INTERVAL_MS, now.mono_ms + FIRST_RARE_SWEEP_MS));
+        if now.mono_ms < if is_frequent { frequent_ms } else { rare_ms } {
             return;
         }
-        *last_ms = now.mono_ms;
+        self.next_sweeps_ms = Some((now.mono_ms + SWEEP_INTERVAL_MS, now.mono_ms + RARE_SWEEP_INTERVAL_MS));
 
         let sweeper = image.brokers().into_iter().filter(|id| image.is_unfenced(*id) && image.has_bucket(*id)).min();
         if sweeper == Some(image.settings().node_id) {

@@ -34,6 +34,8 @@ pub(crate) enum Message<C> {
 /// Requests for partitions that the receiver leads.
 #[derive(Debug)]
 pub(crate) struct Forward<C> {
+    /// The sender's broker id.
+    pub(crate) entry: i32,
     /// The end of the metadata that the entry has applied.
     pub(crate) metadata_offset: i64,
     /// It is the first after a [`Verdict::SendDirectly`].
@@ -61,12 +63,13 @@ pub(crate) fn is_forwardable<C>(request: &PartitionRequest<C>) -> bool {
 }
 
 pub(super) fn encode_forward<'a, C: Chunk>(
+    entry: i32,
     metadata_offset: i64,
     is_resent: bool,
     parts: impl ExactSizeIterator<Item = (PartitionKey, &'a PartitionRequest<C>)>,
 ) -> Vec<u8> {
     let mut to = ENVELOPE_PREFIX.to_vec();
-    put!(&mut to; FORWARD, metadata_offset, is_resent, parts.len() as u32);
+    put!(&mut to; FORWARD, entry, metadata_offset, is_resent, parts.len() as u32);
     for (key, request) in parts {
         key.put(&mut to);
         put_request(&mut to, request);
@@ -85,6 +88,7 @@ pub(crate) fn decode_message<C: Chunk>(bytes: &[u8]) -> Option<Message<C>> {
     let from = &mut bytes.strip_prefix(&ENVELOPE_PREFIX)?;
     match get(from)? {
         FORWARD => Some(Message::Forward(Forward {
+            entry: get(from)?,
             metadata_offset: get(from)?,
             is_resent: get(from)?,
             parts: get_list(from, |from| Some((get(from)?, get_request(from)?)))?,

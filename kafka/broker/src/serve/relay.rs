@@ -10,7 +10,7 @@ use super::shares::SharePayload;
 use crate::controller::plan::Rejection;
 use crate::io::{ShardId, Timer};
 use crate::partition::produce::compressed::recompress_before_upload;
-use crate::partition::request::{PartitionRequest, PartitionResponse, ProduceError, ProduceParams, ReplyTo};
+use crate::partition::request::{Acks, PartitionRequest, PartitionResponse, ProduceError, ProduceParams, ReplyTo};
 use crate::relay::outbound::{Part, announce_exemption, is_worth_uploading};
 use crate::relay::wire::{self, Message};
 use crate::relay::zones::{Caller, CallerId, names_rack, steer};
@@ -70,7 +70,10 @@ impl<S: Storage> Broker<S> {
             return Ok(());
         }
         marks::reached!("relay: a producer had to reconnect");
-        Err(Disconnect::cannot_respond("its records take another route now, so it must reconnect".to_owned()))
+        Err(Disconnect::cannot_respond(
+            "its partition has a new route (replication.path=bucket), so it must reconnect; this needs no action"
+                .to_owned(),
+        ))
     }
 
     /// Queues one partition of a Produce request for its upload or its leader. Returns it if it can be appended at once.
@@ -90,6 +93,15 @@ impl<S: Storage> Broker<S> {
         let has_zone = self.client_zone(&request.client, &request.header).is_some();
         let leader = self.relay.routes.forwards_to(&image, key).filter(|_| has_zone);
         self.count_client_bytes(&request.client, &request.header, key.topic, params.records.len());
+
+        // Followers lag by a download, so the leader alone would lose acknowledged records in every election. Under min ISR
+        // nothing is committed, and `acks=1` must still work.
+        if params.acks == Acks::Leader
+            && self.relay.routes.is_relayed(key.topic)
+            && state.isr.len() >= topic.min_isr(state)
+        {
+            params.acks = Acks::All;
+        }
 
         let is_wanted = self.relay.routes.is_relayed(key.topic)
             && (leader.is_some() || state.leader == self.settings.node_id)
@@ -159,8 +171,7 @@ impl<S: Storage> Broker<S> {
             let topic = if id == Uuid::ZERO { self.image.topic(&name) } else { self.image.topic_by_id(id) }?;
             let key = PartitionKey { topic: topic.id, index: *index };
 
-            let is_entry = !fetch.is_replica && topic.partition(*index)?.isr.contains(&self.settings.node_id);
-            let leader = self.relay.routes.forwards_to(&self.image, key).filter(|_| is_entry)?;
+            let leader = self.relay.routes.forwards_to(&self.image, key).filter(|_| !fetch.is_replica)?;
             let mut params = fetch.partition_params(&self.image, topic, *index, position).ok()?;
             params.bytes_max = params.bytes_max.min(params.shard_bytes_max / fetch.fetch_partitions.len());
             Some((conn, key, params, leader))

@@ -16,7 +16,7 @@ use crate::request::Request;
 use crate::store::Chunk;
 use crate::testing::MemoryChunk;
 use protocol::batch::HEADER_LEN;
-use protocol::messages::{EnvelopeRequest, EnvelopeResponse};
+use protocol::messages::{EnvelopeRequest, EnvelopeResponse, PartitionChangeRecord};
 use protocol::{ApiKey, Writer};
 use std::collections::BTreeMap;
 use std::io;
@@ -279,7 +279,7 @@ fn the_unsent_batches_of_a_closed_client_are_dropped_unless_it_expects_no_respon
 fn a_leader_responds_by_itself_if_its_replica_does_not() {
     let mut pair = Pair { commits: false, ..Pair::new() };
     pair.produce(1, SMALL).check("direct 1");
-    for (now_ms, expected) in [(WAIT_MS - 1, ""), (WAIT_MS, "RequestTimedOut 1")] {
+    for (now_ms, expected) in [(WAIT_MS - 1, ""), (WAIT_MS, "fence 7, RequestTimedOut 1")] {
         pair.now_ms = now_ms;
         pair.check(expected);
     }
@@ -293,11 +293,20 @@ fn a_batch_for_a_partition_that_the_leader_lacks_waits_only_for_newer_metadata()
         (created.clone(), 2999, "direct 1, ack 1"),
         (image_with(&STATICS), 2999, ""),
         (image_with(&STATICS), 3000, "close, fence 7, RequestTimedOut 1"),
-        (created.with(&[record::remove_topic(KEY.topic)], 9).unwrap(), 1, "NotLeaderOrFollower 1"),
+        (created.with(&[record::remove_topic(KEY.topic)], 9).unwrap(), 1, "fence 7, NotLeaderOrFollower 1"),
     ] {
         let mut pair = Pair { entry_image: created.clone(), key: PartitionKey { index: 1, ..KEY }, ..Pair::new() };
         pair.produce(1, SMALL).check("");
         (pair.leader_image, pair.now_ms) = (leader_image, now_ms);
         pair.check(expected);
     }
+}
+
+#[test]
+fn a_leader_refuses_an_entry_that_has_left_the_isr_meanwhile() {
+    let mut pair = Pair::new();
+    let isr = Some(vec![2, 3]);
+    let change = PartitionChangeRecord { topic_id: KEY.topic, partition_id: KEY.index, isr, ..Default::default() };
+    pair.leader_image = pair.leader_image.with(&[change.into()], 8).unwrap();
+    pair.produce(1, SMALL).produce(2, LARGE).check("fence 7, NotLeaderOrFollower 1, RequestTimedOut 2");
 }

@@ -96,11 +96,15 @@ fn results() -> Vec<(PartResult, &'static str)> {
 #[test]
 fn every_request_has_these_bytes() {
     for (request, expected) in requests() {
-        let bytes = encode_forward(5, true, [(KEY, &request)].into_iter());
-        assert_eq!(bytes, golden(&format!("ff fe 1 0 5:8 1 1:4 {}:16 0:4 {expected}", "07".repeat(16))), "{request:?}");
+        let bytes = encode_forward(2, 5, true, [(KEY, &request)].into_iter());
+        assert_eq!(
+            bytes,
+            golden(&format!("ff fe 1 0 2:4 5:8 1 1:4 {}:16 0:4 {expected}", "07".repeat(16))),
+            "{request:?}"
+        );
 
         let Some(Message::Forward(forward)) = decode_message::<MemoryChunk>(&bytes) else { panic!("{request:?}") };
-        assert_eq!((forward.metadata_offset, forward.is_resent), (5, true));
+        assert_eq!((forward.entry, forward.metadata_offset, forward.is_resent), (2, 5, true));
         assert_eq!(format!("{:?}", forward.parts), format!("{:?}", [(KEY, request)]));
     }
     assert_eq!(encode_exemption(9), golden("ff fe 1 1 9:8"));
@@ -119,7 +123,9 @@ fn every_result_has_these_bytes() {
 
 #[test]
 fn unknown_versions_and_kinds_and_excessive_counts_are_malformed() {
-    for text in ["ff fe 2 1 9:8", "ff fe 1 2 9:8", "ff fe 1 0 5:8 0 1:4 0:16 0:4 8", "ff fe 1 0 5:8 0 ffffffff:4"] {
+    for text in
+        ["ff fe 2 1 9:8", "ff fe 1 2 9:8", "ff fe 1 0 2:4 5:8 0 1:4 0:16 0:4 8", "ff fe 1 0 2:4 5:8 0 ffffffff:4"]
+    {
         assert!(decode_message::<MemoryChunk>(&golden(text)).is_none(), "{text}");
     }
     for text in ["2", "0 1:4 8", "0 ffffffff:4 7 1", "0 1:4 0 0 57:2 1 1:4 ff 0:4"] {
@@ -130,7 +136,7 @@ fn unknown_versions_and_kinds_and_excessive_counts_are_malformed() {
 #[test]
 fn every_truncation_is_malformed_and_no_mutation_panics() {
     let requests = requests();
-    let forward = encode_forward(5, false, requests.iter().map(|(request, _)| (KEY, request)));
+    let forward = encode_forward(2, 5, false, requests.iter().map(|(request, _)| (KEY, request)));
     check_damaged(&forward, |bytes| decode_message::<MemoryChunk>(bytes).is_some());
     let verdict = Verdict::Results(results().into_iter().map(|(result, _)| result).collect()).encode();
     check_damaged(&verdict, |bytes| Verdict::<MemoryChunk>::decode(bytes).is_some());

@@ -247,7 +247,7 @@ impl RestorePoints {
 
     fn sample(&mut self, cx: &mut Context<'_>, settings: BackupSettings, timer: &mut Timer) {
         let Some(term) = self.term.as_mut().filter(|_| cx.image.running_backup().is_some()) else { return };
-        let is_permitted = self.audit.permits_snapshot(cx.image, term.controller_epoch);
+        let is_permitted = self.audit.permits_snapshot(cx.image, term.controller_epoch) && !is_point_uncommitted(cx);
         let Some(running) = term.running.as_mut().filter(|_| is_permitted) else { return };
         if let Some(sample) = running.sampler.poll(cx, settings.interval_ms, timer) {
             let started_ms = sample.checkpoint.started_ms;
@@ -323,6 +323,7 @@ impl Running {
             return;
         };
 
+        debug_assert!(!is_point_uncommitted(cx), "restore points are written faster than they are committed");
         change(cx, |plan| {
             plan.set_backup(TAKEN_MS, Some(&point.taken_ms.to_string()));
             plan.set_backup(PURGED_MS, Some(&point.purged_ms(plan.image()).to_string()));
@@ -480,6 +481,13 @@ fn delay_requests(cx: &mut Context<'_>, delay: &str) {
     if cx.image.pending_point_request().is_some() && cx.image.backup_value(REQUEST_DELAY) != Some(delay) {
         change(cx, |plan| plan.delay_point_requests(delay));
     }
+}
+
+/// Whether the last restore point is not in the committed metadata yet. The next one waits for that: on slow disks, their records
+/// would otherwise pile up ahead of ISR changes and elections.
+fn is_point_uncommitted(cx: &Context<'_>) -> bool {
+    let newest = cx.controller.as_ref().map(|controller| controller.uncommitted_image());
+    newest.is_some_and(|image| image.backup_value(TAKEN_MS) != cx.image.backup_value(TAKEN_MS))
 }
 
 fn is_stale(cx: &Context<'_>, settings: BackupSettings) -> bool {

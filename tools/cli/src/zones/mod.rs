@@ -182,9 +182,11 @@ fn verdict(layout: &Layout, topic_count: usize, total: Costs) -> String {
         format!("The bucket would save {bucket:.2} a month, and {zoned:.2} with clients that name their zones.")
     } else if zoned >= SAVING_MIN {
         format!("The bucket would save {zoned:.2} a month, but only with clients that name their zones.")
-    } else if zoned <= -SAVING_MIN {
-        format!("Nothing would be saved: the bucket would cost {:.2} a month more.", -zoned)
+    } else if bucket.max(zoned) <= -SAVING_MIN {
+        format!("Nothing would be saved: the bucket would cost at least {:.2} a month more.", -bucket.max(zoned))
     } else {
-        "Nothing would be saved at these rates, prices and replica placements.".to_owned()
+        "Nothing would be saved at these rates, prices and replica placements. \
+         A node uploads nothing below replication.bucket.min.bytes.per.second."
+            .to_owned()
     }
 }

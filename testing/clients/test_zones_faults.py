@@ -75,6 +75,22 @@ def test_a_paused_entry_does_not_write_a_batch_after_newer_ones(tmp_path, faulty
         assert cluster.read("t") == {0: [b"first", b"newer"]}
 
 
+@pytest.mark.parametrize("node_id", [1, 2], ids=["leader", "entry"])
+def test_acks_1_gets_no_error_when_the_isr_falls_below_its_minimum(tmp_path, faulty_bucket, node_id):
+    with zoned.cluster(tmp_path, faulty_bucket, {"replica.lag.time.max.ms": 3000}) as cluster:
+        create(cluster, "t", zoned.RELAYED | {"min.insync.replicas": "3"})
+        with in_zone(cluster[node_id], "t") as connection:
+            cluster[3].process.send_signal(signal.SIGSTOP)
+            try:
+                assert connection.produce(batch_of(A), acks=1)[:2] == (0, 0)
+                assert count(faulty_bucket, UPLOADS) == 1
+                wait_for(lambda: connection.in_sync() == [{1, 2}])
+                assert connection.produce(batch_of(B), acks=1)[:2] == (0, 1)
+                assert count(faulty_bucket, UPLOADS) == 1, "under min ISR, batches go directly"
+            finally:
+                cluster[3].process.send_signal(signal.SIGCONT)
+
+
 def test_a_node_starts_and_catches_up_while_the_bucket_hangs(tmp_path, faulty_bucket):
     with zoned.cluster(tmp_path, faulty_bucket, {"replication.bucket.timeout.ms": 500}) as cluster:
         create(cluster, "t", replicas=SPREAD)

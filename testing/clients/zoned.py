@@ -187,18 +187,24 @@ class Connection(contextlib.AbstractContextManager):
         assert self.call(36, 0, struct.pack(">i", len(token)) + token).take("h") == 0
 
     def leaders(self) -> list[tuple[int, int]]:
-        """Metadata, version 7: each partition's leader and leader epoch."""
+        """Each partition's leader and leader epoch."""
+        return [(leader, epoch) for _, leader, epoch, _ in self._metadata()]
+
+    def in_sync(self) -> list[set[int]]:
+        return [set(isr) for *_, isr in self._metadata()]
+
+    def _metadata(self) -> list[tuple[int, int, int, list[int]]]:
+        """In version 7."""
         reader = self.call(3, 7, raw.array([raw.string(self.topic)]) + b"\0")
         _throttle_ms, _brokers = reader.take("i"), reader.array(lambda: (reader.take("i"), reader.string(), reader.take("i"), reader.string()))
         _cluster, _controller, _topics, error = reader.string(), reader.take("i"), reader.take("i"), reader.take("h")
         assert (error, reader.string(), reader.take("?")) == (0, self.topic, False)
 
-        def partition() -> tuple[int, int, int]:
+        def partition() -> tuple[int, int, int, list[int]]:
             _error, index, leader, epoch = (reader.take(form) for form in "hiii")
-            for _ in ("replicas", "in sync", "offline"):
-                reader.array(lambda: reader.take("i"))
-            return index, leader, epoch
-        return [it[1:] for it in sorted(reader.array(partition))]
+            _replicas, isr, _offline = (reader.array(lambda: reader.take("i")) for _ in range(3))
+            return index, leader, epoch, isr
+        return sorted(reader.array(partition))
 
     def send_produce(self, records: bytes, acks: int = -1) -> None:
         self.send(0, 7, raw.string(None) + struct.pack(">hi", acks, 30_000) + self._partition(struct.pack(">i", len(records)) + records))

@@ -10,7 +10,7 @@ use super::shares::SharePayload;
 use crate::controller::plan::Rejection;
 use crate::io::{ShardId, Timer};
 use crate::partition::produce::compressed::recompress_before_upload;
-use crate::partition::request::{Acks, PartitionRequest, PartitionResponse, ProduceError, ProduceParams, ReplyTo};
+use crate::partition::request::{PartitionRequest, PartitionResponse, ProduceError, ProduceParams, ReplyTo};
 use crate::relay::outbound::{Part, announce_exemption, is_worth_uploading};
 use crate::relay::wire::{self, Message};
 use crate::relay::zones::{Caller, CallerId, names_rack, steer};
@@ -94,16 +94,9 @@ impl<S: Storage> Broker<S> {
         let leader = self.relay.routes.forwards_to(&image, key).filter(|_| has_zone);
         self.count_client_bytes(&request.client, &request.header, key.topic, params.records.len());
 
-        // Followers lag by a download, so the leader alone would lose acknowledged records in every election. Under min ISR
-        // nothing is committed, and `acks=1` must still work.
-        if params.acks == Acks::Leader
-            && self.relay.routes.is_relayed(key.topic)
-            && state.isr.len() >= topic.min_isr(state)
-        {
-            params.acks = Acks::All;
-        }
-
+        // Under min ISR, `acks=1` cannot wait for the followers, so they must not lag by a download.
         let is_wanted = self.relay.routes.is_relayed(key.topic)
+            && state.isr.len() >= topic.min_isr_to_commit(state)
             && (leader.is_some() || state.leader == self.settings.node_id)
             && state.isr.iter().any(|id| image.is_worth_relaying_with(*id))
             && image.has_bucket(state.leader);

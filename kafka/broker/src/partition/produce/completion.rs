@@ -28,6 +28,9 @@ impl AppendQueues {
             _ if marks::injected_bug!("broker: acknowledge before durability") => {
                 self.acknowledged.push_back((reply_to, result));
             }
+            Acks::Leader if partition.relayed.is_some() && partition.awaits_downloads_below(end) => {
+                partition.purgatory.await_commit(end, Waiter::RelayedProduce(reply_to, result));
+            }
             Acks::Leader if end > partition.offsets.durable() => {
                 partition.purgatory.await_durable(end, Waiter::Produce(reply_to, result));
             }
@@ -49,6 +52,17 @@ impl AppendQueues {
             }
         }
         others
+    }
+}
+
+impl<C> Partition<C> {
+    /// Whether followers lag by a download from the bucket. If the leader alone acknowledged, every election would lose records.
+    #[cold]
+    fn awaits_downloads_below(&self, end: Offset) -> bool {
+        let high_watermark = self.offsets.high_watermark();
+        end > high_watermark
+            && self.relayed.as_ref().is_some_and(|batches| batches.has_uncommitted(high_watermark))
+            && self.leader().is_ok_and(|leader| leader.has_min_isr())
     }
 }
 
@@ -103,7 +117,9 @@ impl<S: Storage> Partitions<S> {
 
         for waiter in partition.purgatory.take_waiters_above(log_end) {
             match waiter {
-                Waiter::Produce(reply_to, _) => self.fail_produce(reply_to, storage_error(cause)),
+                Waiter::Produce(reply_to, _) | Waiter::RelayedProduce(reply_to, _) => {
+                    self.fail_produce(reply_to, storage_error(cause));
+                }
                 waiter => self.fail_waiter(waiter, ErrorCode::KafkaStorageError),
             }
         }
@@ -125,7 +141,9 @@ impl<S: Storage> Partitions<S> {
     /// Completes a waiter whose records are durable or committed, as it required.
     pub(in crate::partition) fn complete_waiter(&mut self, key: PartitionKey, waiter: Waiter) {
         match waiter {
-            Waiter::Produce(reply_to, result) => self.appends.acknowledged.push_back((reply_to, result)),
+            Waiter::Produce(reply_to, result) | Waiter::RelayedProduce(reply_to, result) => {
+                self.appends.acknowledged.push_back((reply_to, result));
+            }
             Waiter::TxnMarker(reply_to) => self.respond(reply_to, PartitionResponse::WriteTxnMarker(Ok(()))),
             Waiter::Internal(callback) => self.appends.internal_results.push_back((callback, Ok(()))),
             Waiter::Replay(owner) => self.start_replay(key, owner, 0),
@@ -175,7 +193,9 @@ impl<S: Storage> Partitions<S> {
 
     fn fail_waiter(&mut self, waiter: Waiter, code: ErrorCode) {
         match waiter {
-            Waiter::Produce(reply_to, _) => self.fail_produce(reply_to, code.into()),
+            Waiter::Produce(reply_to, _) | Waiter::RelayedProduce(reply_to, _) => {
+                self.fail_produce(reply_to, code.into());
+            }
             Waiter::TxnMarker(reply_to) => self.respond(reply_to, PartitionResponse::WriteTxnMarker(Err(code))),
             Waiter::Internal(callback) => self.appends.internal_results.push_back((callback, Err(code))),
             // A coordinator was waiting to load this log. No response is needed, because the next leader's coordinator

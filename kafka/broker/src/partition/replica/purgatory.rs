@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, VecDeque};
 pub(crate) enum Waiter {
     /// A Produce request, with the result that it gets on success.
     Produce(ReplyTo, ProduceResult),
+    /// An `acks=1` produce that waits for followers which lag by a download. Under min ISR, it waits for the leader alone.
+    RelayedProduce(ReplyTo, ProduceResult),
     TxnMarker(ReplyTo),
     /// An append by one of this shard's coordinators.
     Internal(AppendCallback),
@@ -150,6 +152,17 @@ impl<C> Purgatory<C> {
             Waiter::Produce(reply_to, _) => Some(*reply_to),
             _ => None,
         })
+    }
+
+    /// Makes the `acks=1` produces wait for the durable offset alone. Returns those that `durable` already satisfies.
+    pub(crate) fn release_relayed_produces(&mut self, durable: Offset) -> impl Iterator<Item = Waiter> {
+        let is_relayed = |(_, waiter): &(Offset, Waiter)| matches!(waiter, Waiter::RelayedProduce(..));
+        let (relayed, others): (VecDeque<_>, _) = self.awaiting_commit.0.drain(..).partition(is_relayed);
+        self.awaiting_commit.0 = others;
+        for (end, waiter) in relayed {
+            self.awaiting_durable.insert(end, waiter);
+        }
+        self.drain_durable(durable)
     }
 
     pub(crate) fn has_replay(&self) -> bool {

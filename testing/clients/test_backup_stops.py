@@ -7,7 +7,7 @@ import pytest
 import servers
 import tiered
 from clusters import QUIET, Load
-from ours import ours
+from ours import ours, wait_for
 from test_backup_points import await_healthy, checkpoint, head
 from traffic import read_topic
 from watched import Watched, commit, create, produce
@@ -57,6 +57,15 @@ def test_a_stop_without_the_bucket_ends_and_says_what_the_backup_lacks(directory
             assert broker.terminate(30) == 0
         assert "stopping without a new restore point" in broker.said()
         assert "may lack records: orders-0 from offset 3 to 4" in broker.said()
+
+
+def test_a_shorter_interval_does_not_wait_for_the_longer_one(directory_bucket):
+    with tiered.single_node(directory_bucket, BACKUP) as broker:
+        create(broker.address, ["orders"])
+        ours("backup", "-b", broker.address)
+        produce(broker.address, "orders", [b"a"] * 3)
+        ours("configs", "set", "broker", "default", "remote.log.backup.interval.ms=200", "-b", broker.address)
+        wait_for(lambda: 3 in ends(directory_bucket), 60)
 
 
 def test_the_command_needs_a_backup(directory_bucket):

@@ -112,6 +112,8 @@ pub(super) struct Sampler {
     stage: Stage,
     /// When the current baseline was begun.
     started_ms: u64,
+    /// As of the last poll.
+    interval_ms: u64,
     log_starts: Offsets,
     baseline: Baseline,
     checkpoint: Checkpoint,
@@ -142,7 +144,8 @@ impl Sampler {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, interval_ms: u64, timer: &mut Timer) -> Option<Sample> {
         let mut covered = None;
         let request = cx.image.pending_point_request();
-        if self.urgency.update(request, timer.now_ms)
+        let is_shortened = interval_ms < std::mem::replace(&mut self.interval_ms, interval_ms);
+        if (self.urgency.update(request, timer.now_ms) || is_shortened)
             && let Stage::Idle { due_ms } | Stage::Retry { due_ms } | Stage::Upload { due_ms, .. } = &mut self.stage
         {
             *due_ms = 0;

@@ -7,7 +7,7 @@ use crate::io::{ConnId, Origin, ShardId};
 use crate::limits::{SPARE_PRODUCE_BYTES_MAX, SPARE_PRODUCES_MAX};
 use crate::partition::request::{ProduceError, ProduceResult, ReplyTo};
 use protocol::Uuid;
-use protocol::flat_produce::FlatProduce;
+use protocol::flat_produce::{FlatProduce, FlatTopic};
 
 /// The state of one partition of a request.
 #[derive(Debug)]
@@ -148,6 +148,13 @@ impl PendingProduces {
 }
 
 impl PendingProduce {
+    /// The topics with their ids. `zip` is not inlined here, and would cost a small request 2 % more instructions.
+    #[inline(always)]
+    pub(crate) fn topics(&self) -> impl Iterator<Item = (&FlatTopic, &Uuid)> {
+        let mut ids = self.topic_ids.iter();
+        self.body.topics().iter().map_while(move |topic| Some((topic, ids.next()?)))
+    }
+
     #[cold]
     fn empty() -> Box<PendingProduce> {
         Box::new(PendingProduce {

@@ -177,7 +177,7 @@ fn check_not_fenced<S: Storage>(
     pending: &PendingProduce,
     acks: Acks,
 ) -> Result<(), Disconnect> {
-    let keys = pending.body.topics().iter().zip(&pending.topic_ids).flat_map(|(requested, &topic)| {
+    let keys = pending.topics().flat_map(|(requested, &topic)| {
         pending.body.partitions()[requested.partitions.clone()]
             .iter()
             .map(move |it| PartitionKey { topic, index: it.index })
@@ -278,7 +278,7 @@ fn append_or_forward<S: Storage>(
     mut split_records: Option<S::Chunk>,
 ) {
     let first_effect = broker.effects.len();
-    for (requested, &topic) in pending.body.topics().iter().zip(&pending.topic_ids) {
+    for (requested, &topic) in pending.topics() {
         for slot in requested.partitions.clone() {
             let ProduceStatus::Waiting(owner) = pending.statuses[slot] else { continue };
             let partition = &pending.body.partitions()[slot];

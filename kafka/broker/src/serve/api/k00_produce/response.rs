@@ -66,7 +66,7 @@ pub(crate) fn expire<S: Storage>(broker: &mut Broker<S>) {
 /// Responds to a request that has a result for every partition.
 pub(super) fn finish<S: Storage>(broker: &mut Broker<S>, request: Box<PendingProduce>) {
     let mut first_error = None;
-    for (topic, id) in request.body.topics().iter().zip(&request.topic_ids) {
+    for (topic, id) in request.topics() {
         let error = request.statuses[topic.partitions.clone()].iter().find_map(|status| match status {
             ProduceStatus::Failed(error) => Some(error.code),
             ProduceStatus::Acknowledged(_) | ProduceStatus::Waiting(_) => None,

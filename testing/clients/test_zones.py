@@ -280,6 +280,18 @@ def test_acks_1_waits_for_the_downloads_of_the_followers(cluster, bucket, topic,
 
 
 @pytest.mark.full
+def test_acks_1_waits_for_a_direct_batch_behind_the_download_of_another_topic(cluster, bucket, topic):
+    create(cluster, busy := f"{topic}-busy")
+    with in_zone(cluster[1], busy) as large, in_zone(cluster[1], topic) as small, fault(bucket, "delays_s", {DOWNLOADS: 1}):
+        before = count(bucket, DOWNLOADS)
+        large.send_produce(batch_of(A))
+        wait_for(lambda: count(bucket, DOWNLOADS) > before, every=0.005)
+        assert small.produce(batch_of(b"small"), acks=1).error == 0
+        assert raw.latest_offset(cluster[1].address, topic, 0) == 1
+        assert large.produced().error == 0
+
+
+@pytest.mark.full
 def test_a_producer_cannot_store_a_reference(cluster, topic):
     forged = bytearray(batch_of(b"x" * 33))
     forged[16] = ord("R")

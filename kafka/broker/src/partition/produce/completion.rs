@@ -28,7 +28,8 @@ impl AppendQueues {
             _ if marks::injected_bug!("broker: acknowledge before durability") => {
                 self.acknowledged.push_back((reply_to, result));
             }
-            Acks::Leader if partition.relayed.is_some() && partition.awaits_downloads_below(end) => {
+            // Followers lag by a download, even for direct batches, so every election would lose what only the leader has.
+            Acks::Leader if partition.metadata.is_relayed() && partition.can_await_commit(end) => {
                 partition.purgatory.await_commit(end, Waiter::RelayedProduce(reply_to, result));
             }
             Acks::Leader if end > partition.offsets.durable() => {
@@ -56,13 +57,10 @@ impl AppendQueues {
 }
 
 impl<C> Partition<C> {
-    /// Whether followers lag by a download from the bucket. If the leader alone acknowledged, every election would lose records.
+    /// Whether records up to `end` are yet to be committed, and can be.
     #[cold]
-    fn awaits_downloads_below(&self, end: Offset) -> bool {
-        let high_watermark = self.offsets.high_watermark();
-        end > high_watermark
-            && self.relayed.as_ref().is_some_and(|batches| batches.has_uncommitted(high_watermark))
-            && self.leader().is_ok_and(|leader| leader.has_min_isr())
+    fn can_await_commit(&self, end: Offset) -> bool {
+        end > self.offsets.high_watermark() && self.leader().is_ok_and(|leader| leader.has_min_isr())
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a replica caches from the metadata image, so that requests need not look the partition up there.
 
+use crate::config::relay;
 use crate::io::{LeaderEpoch, PartitionEpoch};
 use crate::metadata::region::{first_epoch, generation_of};
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
@@ -13,6 +14,8 @@ pub(crate) struct PartitionMetadata {
     partition_epoch: PartitionEpoch,
     /// The replication factor is above 1.
     is_replicated: bool,
+    /// `replication.path=bucket`.
+    is_relayed: bool,
     /// A reassignment is adding this replica.
     is_being_added: bool,
     /// `unclean.leader.election.enable`.
@@ -36,6 +39,7 @@ impl PartitionMetadata {
             leader_epoch,
             partition_epoch: PartitionEpoch(-1),
             is_replicated: false,
+            is_relayed: false,
             is_being_added: false,
             allows_unclean_election: false,
             can_move_to_stray: false,
@@ -57,6 +61,7 @@ impl PartitionMetadata {
         self.leader_epoch = LeaderEpoch(state.leader_epoch);
         self.partition_epoch = PartitionEpoch(state.partition_epoch);
         self.is_replicated = state.replicas.len() > 1;
+        self.is_relayed = relay::is_requested(&topic.overrides);
         self.is_being_added = state.adding_replicas.contains(&me);
         self.allows_unclean_election = topic.settings.unclean_leader_election_enable;
         self.can_move_to_stray = !state.directories.is_empty();
@@ -87,6 +92,11 @@ impl PartitionMetadata {
     #[inline]
     pub(crate) fn is_replicated(&self) -> bool {
         self.is_replicated
+    }
+
+    #[inline]
+    pub(crate) fn is_relayed(&self) -> bool {
+        self.is_relayed
     }
 
     pub(crate) fn is_being_added(&self) -> bool {

@@ -51,11 +51,6 @@ impl RelayedBatches {
         self.0.push_back(batch);
     }
 
-    /// Whether a follower may still be downloading one.
-    pub(in crate::partition) fn has_uncommitted(&self, high_watermark: Offset) -> bool {
-        self.0.back().is_some_and(|last| last.base_offset >= high_watermark)
-    }
-
     /// Those that a read of `bytes_max` from `from` may return.
     #[cold]
     pub(in crate::partition) fn within(&self, from: Offset, bytes_max: usize) -> Box<[RelayedBatch]> {

@@ -52,7 +52,7 @@ impl<S: Storage> Partitions<S> {
                 partition.status.become_leader(if forgets { Offset(0) } else { partition.offsets.log_end() });
             }
             under_min_isr = partition.update_isr(state, topic.min_isr_to_commit(state), self.now_ms);
-            if partition.relayed.is_some() && partition.leader().is_ok_and(|leader| !leader.has_min_isr()) {
+            if partition.leader().is_ok_and(|leader| !leader.has_min_isr()) {
                 released.extend(partition.purgatory.release_relayed_produces(partition.offsets.durable()));
             }
         } else if is_new_epoch {

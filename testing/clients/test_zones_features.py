@@ -68,7 +68,7 @@ def test_an_entry_enforces_acls_and_quotas(guarded, faulty_bucket):
 def test_only_a_node_on_the_inter_broker_listener_may_forward(guarded):
     def is_served(connection):
         # An Envelope with a forwarded message that has no parts.
-        message = b"\xff\xfe\1" + struct.pack(">bq?i", 0, 0, False, 0)
+        message = b"\xff\xfe\1" + struct.pack(">biq?i", 0, 2, 0, False, 0)
         connection.send(58, 0, bytes([len(message) + 1]) + message + b"\0\1\0", flexible=True)
         return not connection.is_closed()
 

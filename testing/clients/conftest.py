@@ -75,6 +75,12 @@ def pytest_runtest_makereport(call):
     return report
 
 
+def pytest_runtest_logreport(report):
+    """Names a failure at once, since a run that is cut short prints no summary."""
+    if report.failed and "PYTEST_XDIST_WORKER" not in os.environ:
+        print(f"\n{report.nodeid} has failed: {getattr(report, 'digest', '')}", flush=True)
+
+
 def pytest_unconfigure(config):
     """Ends the output with a few lines per failure, since CI keeps only the end. There, pytest's own summary has whole diffs."""
     terminal = config.pluginmanager.get_plugin("terminalreporter")

@@ -31,7 +31,7 @@ import servers  # noqa: E402
 import storage  # noqa: E402
 import transactors  # noqa: E402
 from admin_calls import commit_offsets  # noqa: E402
-from clusters import Cluster, Node, over_quic  # noqa: E402
+from clusters import LONG_TIMEOUTS, Cluster, Node, over_quic  # noqa: E402
 from make import anonymous  # noqa: E402
 from ours import ours, wait_for  # noqa: E402
 from secured import jaas  # noqa: E402
@@ -107,7 +107,8 @@ def deployment(home: pathlib.Path, kind: str) -> Iterator[list[Deployed]]:
             yield [node]
     else:
         enable_private_loopback()
-        with Deployed(home, "cluster", 3, 9100, over_quic(home)) as first, Deployed(home, "region", 1, 9200, over_quic(home)) as region:
+        settings = over_quic(home)
+        with Deployed(home, "cluster", 3, 9100, settings | LONG_TIMEOUTS) as first, Deployed(home, "region", 1, 9200, settings) as region:
             yield [first, region]
 
 

@@ -8,7 +8,7 @@
 name: ringlog
 
 x-node: &node
-  image: ${RINGLOG_IMAGE:-localhost/ringlog:0.4.0}
+  image: ${RINGLOG_IMAGE:-localhost/ringlog:0.5.0}
   restart: unless-stopped
   stop_grace_period: 90s
   healthcheck:

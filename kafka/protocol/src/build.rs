@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::OnceLock;
 
 /// The product's version. The crates have their own, 0.1.x, which dependents record as their requirement.
-pub const VERSION: &str = "0.4.0";
+pub const VERSION: &str = "0.5.0";
 
 const UNKNOWN_COMMIT: &str = "unknown";
 const FEATURE_PREFIX: &str = "ringlog.build.";
@@ -23,7 +23,7 @@ pub fn set_commit(commit: &'static str) {
     COMMIT.get_or_init(|| commit);
 }
 
-/// What a binary was built from. Displays as `0.4.0 (1a2b3c4d)`.
+/// What a binary was built from. Displays as `0.5.0 (1a2b3c4d)`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Build {

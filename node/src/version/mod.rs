@@ -11,7 +11,7 @@ pub(crate) fn init() {
     build::set_commit(env!("RINGLOG_COMMIT"));
 }
 
-/// What follows the program's name in `--version` and the banner: `0.4.0 (1a2b3c4d)`.
+/// What follows the program's name in `--version` and the banner: `0.5.0 (1a2b3c4d)`.
 pub(crate) fn text() -> &'static str {
     static TEXT: LazyLock<String> = LazyLock::new(|| {
         init();

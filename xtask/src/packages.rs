@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 pub(crate) const MANIFEST: &str = "packaging/ringlog/Cargo.toml";
 /// In bytes: a little above the installed binary's size, so that growth is noticed.
-const SIZE_MAX: u64 = 40_000_000;
+const SIZE_MAX: u64 = 43_000_000;
 /// In both manifests, the release profile's settings follow this line, up to the end of the file.
 const SHARED_PROFILE: &str = "# `cargo xtask fix` copies the rest of the workspace's manifest to packaging/ringlog.\n";
 

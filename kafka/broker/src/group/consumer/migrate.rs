@@ -17,7 +17,7 @@ use crate::group::coordinator::GroupCoordinator;
 use crate::group::effects::{GroupContext, Reply};
 use crate::group::ids::GroupId;
 use crate::group::limits::ASSIGNED_PARTITION_BYTES;
-use crate::group::modern::{DeferredReply, GroupError, ModernGroup, cancel_timers};
+use crate::group::modern::{DeferredReply, GroupError, MemberState, ModernGroup, cancel_timers};
 use crate::group::records::{GroupRecord, group_metadata};
 use crate::group::state::{CONSUMER, Group, GroupKind};
 use crate::group::timers::Timer;
@@ -34,6 +34,15 @@ const EMBEDDED_VERSION_MAX: i16 = 3;
 
 /// The client-side assignors whose user data an upgrade can safely drop.
 const CLIENT_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+
+/// A classic member, as a consumer group sees it.
+struct UpgradedMember {
+    metadata: MemberMetadata,
+    /// Its last assignment, or `reported` if it has none.
+    assigned: PartitionSet,
+    /// What it owned when it last joined.
+    reported: PartitionSet,
+}
 
 impl GroupCoordinator {
     /// Replaces a classic group that has members by the result of [`ClassicGroup::to_consumer_group`].
@@ -69,18 +78,10 @@ impl ClassicGroup {
         // next requests are still valid.
         let epoch = self.generation.max(0);
         let mut state = ConsumerGroup { epoch, assignment_epoch: epoch, ..ConsumerGroup::default() };
+        let mut reports = Vec::new();
         for (id, member) in &self.members {
-            let (metadata, assigned) = self.upgraded_member(member, &cx.image)?;
-
-            // The assignments come from clients and may overlap. The first member keeps a partition, so that it has one
-            // owner.
-            let assigned = partitions::collect(
-                partitions::iter(&assigned).filter(|partition| !state.owners.contains_key(partition)),
-            );
-            let count = state.owners.len() + partitions::iter(&assigned).count();
-            if !cx.memory.pool.fits_with_reserve(count * ASSIGNED_PARTITION_BYTES) {
-                return Err(cx.out_of_member_memory(&self.id));
-            }
+            let UpgradedMember { metadata, assigned, reported } = self.upgraded_member(member, &cx.image)?;
+            let assigned = self.unowned(cx, &state, &assigned)?;
             state.put_metadata(id, metadata);
             if let Some(member) = state.members.get_mut(id) {
                 member.epoch = epoch;
@@ -88,8 +89,32 @@ impl ClassicGroup {
             }
             state.targets.insert(id.clone(), Arc::new(assigned.clone()));
             state.set_assignment(id, assigned, PartitionSet::new());
+            reports.push((id, reported));
+        }
+
+        // A partition that a cooperative rebalance is moving is in no assignment, but its last owner may still consume it.
+        for (id, reported) in reports {
+            let revoking = self.unowned(cx, &state, &reported)?;
+            if let Some(member) = state.members.get_mut(id).filter(|_| !revoking.is_empty()) {
+                member.state = MemberState::UnrevokedPartitions;
+                let assigned = member.assigned.clone();
+                state.set_assignment(id, assigned, revoking);
+            }
         }
         Ok(state)
+    }
+
+    /// Those of `claimed` that have no owner in `state`. The claims come from clients and may overlap, so the first one counts.
+    fn unowned(
+        &self,
+        cx: &mut GroupContext,
+        state: &ConsumerGroup,
+        claimed: &PartitionSet,
+    ) -> Result<PartitionSet, GroupError> {
+        let unowned = partitions::collect(partitions::iter(claimed).filter(|it| !state.owners.contains_key(it)));
+        let count = state.owners.len() + partitions::iter(&unowned).count();
+        let fits = cx.memory.pool.fits_with_reserve(count * ASSIGNED_PARTITION_BYTES);
+        if fits { Ok(unowned) } else { Err(cx.out_of_member_memory(&self.id)) }
     }
 
     fn cannot_upgrade(&self, reason: &str) -> GroupError {
@@ -97,17 +122,16 @@ impl ClassicGroup {
         GroupError::new(ErrorCode::GroupIdNotFound, message)
     }
 
-    /// A member's metadata and partitions: its last assignment or, if it has none, the partitions that it reported as
-    /// owned.
-    fn upgraded_member(
-        &self,
-        member: &Member,
-        image: &MetadataImage,
-    ) -> Result<(MemberMetadata, PartitionSet), GroupError> {
+    fn upgraded_member(&self, member: &Member, image: &MetadataImage) -> Result<UpgradedMember, GroupError> {
         let malformed = |_| self.cannot_upgrade("the embedded consumer protocol is malformed");
-        let protocol = member.protocols.iter().find(|p| Some(&p.name) == self.protocol()).or(member.protocols.first());
+
+        // A consumer group uses a member's first protocol. The member's SyncGroup names the selected one.
+        let mut protocols = member.protocols.clone();
+        protocols.sort_by_key(|p| Some(&p.name) != self.protocol());
+        let protocol = protocols.first();
         let subscription = subscription(protocol.map_or(&[][..], |p| &p.metadata)).map_err(malformed)?;
-        let mut owned = ids_of(&subscription.owned_partitions, image);
+        let reported = ids_of(&subscription.owned_partitions, image);
+        let mut assigned = reported.clone();
         if !member.assignment.is_empty() {
             let assignment = assignment(&member.assignment).map_err(malformed)?;
             let is_known = protocol.is_some_and(|p| CLIENT_ASSIGNORS.contains(&&*p.name));
@@ -116,7 +140,7 @@ impl ClassicGroup {
 "an unsupported custom assignor is in use. Please refer to the documentation or switch to a default \
                      assignor before re-attempting the upgrade"));
             }
-            owned = ids_of(&assignment.assigned_partitions, image);
+            assigned = ids_of(&assignment.assigned_partitions, image);
         }
         let metadata = MemberMetadata {
             instance: member.instance.clone(),
@@ -129,10 +153,10 @@ impl ClassicGroup {
             assignor: None,
             classic: Some(Classic {
                 session_timeout_ms: member.session_timeout_ms,
-                protocols: member.protocols.clone().into(),
+                protocols: protocols.clone().into(),
             }),
         };
-        Ok((metadata, owned))
+        Ok(UpgradedMember { metadata, assigned, reported })
     }
 }
 

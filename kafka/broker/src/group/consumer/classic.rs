@@ -235,10 +235,11 @@ impl Group {
     /// REBALANCE_IN_PROGRESS is returned whenever it must revoke partitions, can receive released ones, or can move to
     /// a new epoch.
     pub(crate) fn check_classic_heartbeat(
-        &self,
+        &mut self,
         cx: &mut GroupContext,
         request: &HeartbeatRequest,
     ) -> Result<(), ErrorCode> {
+        self.refresh_topics_of_classic_members(cx);
         let state = self.consumer().ok_or(ErrorCode::UnknownMemberId)?;
         let (member, _) = state.find_classic(&self.id, &request.member, request.instance.as_ref())?;
         if member.epoch != request.generation {
@@ -259,6 +260,17 @@ impl Group {
             return Err(ErrorCode::RebalanceInProgress);
         }
         Ok(())
+    }
+
+    /// Without a leader or a member of the consumer protocol, nothing else would notice new topics and partitions.
+    fn refresh_topics_of_classic_members(&mut self, cx: &mut GroupContext) {
+        let Some(state) = self.kind.of_mut::<ConsumerGroup>() else { return };
+        let mut update = GroupUpdate::new(cx, &self.id);
+        if state.refresh_topics(&mut update, false) {
+            state.bump_epoch(&mut update);
+            let records = update.records;
+            self.store(cx, records, None);
+        }
     }
 
     /// Handles LeaveGroup for a consumer group. It removes members of both protocols, because it is also the request

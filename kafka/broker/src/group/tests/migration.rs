@@ -1,6 +1,6 @@
 //! Online migration between the classic and the consumer protocol.
 
-use super::consumers::{Beat, Client, SESSION, id_of};
+use super::consumers::{Beat, Client, SESSION, id_of, partition_record};
 use super::*;
 use crate::group::consumer::partitions::PartitionSet;
 use protocol::Writer;
@@ -284,4 +284,59 @@ fn a_member_id_that_fits_no_record_is_refused() {
     for (bytes, error) in [(32_768, ErrorCode::InvalidRequest), (32_767, ErrorCode::None)] {
         assert_eq!(s.join_now(join(&[]).member(&"x".repeat(bytes))).error, error);
     }
+}
+
+#[test]
+fn a_partition_that_a_cooperative_member_is_still_revoking_gets_no_second_owner() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    let old = classic(&mut s);
+    let generation = s.join_now(join(&[0, 1, 2, 3]).member(&old)).generation;
+    s.sync_now(&old, generation, &[(&old, &assignment(&[0, 1]))]);
+
+    let mut new = Client::new("n");
+    for _ in 0..2 {
+        new.cycle(&mut s);
+        assert_eq!(new.count(), 0);
+        s.restart();
+    }
+    assert_eq!(rejoin(&mut s, &old, generation, &[0, 1]).1, [0, 1]);
+    new.cycle(&mut s);
+    assert_eq!(new.count(), 2);
+}
+
+#[test]
+fn a_member_syncs_with_the_protocol_that_was_selected_before_the_upgrade() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    let old = classic(&mut s);
+    let metadata = subscription(&[]);
+    let (id, ticket) = s.enter(Join::new().protocols(&[("sticky", &metadata), ("range", &metadata)]));
+    s.join(join(&[]).member(&old));
+    let JoinReply { generation, protocol, .. } = s.joined(ticket);
+    assert_eq!(protocol.as_deref(), Some("range"));
+
+    s.beat_now(Beat::join("n")).unwrap();
+    let ticket = s.sync_with(SyncRequest {
+        group: "g".into(),
+        generation,
+        member: id.as_str().into(),
+        instance: None,
+        protocol_type: None,
+        protocol,
+        assignments: Vec::new(),
+    });
+    assert_eq!(s.synced(ticket).error, ErrorCode::RebalanceInProgress);
+}
+
+#[test]
+fn a_consumer_group_of_only_classic_members_gets_new_partitions() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    s.coordinator.cx.settings.consumer.migration.downgrades = false;
+    let id = classic(&mut s);
+    s.beat_now(Beat::join("n")).unwrap();
+    s.beat_now(Beat::at("n", -1)).unwrap();
+    let (generation, assigned) = rejoin(&mut s, &id, 1, &[0, 1, 2, 3]);
+    assert_eq!(s.heartbeat(&id, generation), Ok(()));
+
+    s.change_topics(&[partition_record("t", 4)]);
+    assert_eq!(rejoin(&mut s, &id, generation, &assigned).1, [0, 1, 2, 3, 4]);
 }

@@ -220,6 +220,7 @@ impl ClassicGroup {
             // is removed. That shrinks a group that exceeds a lowered limit.
             self.evict_member(cx, &request.member);
             cx.refuse_join(to, "", ErrorCode::GroupMaxSizeReached);
+            self.complete_join_if_all_joined(cx);
         } else if !self.supports_protocols(&request.protocol_type, &request.protocols) {
             cx.refuse_join(to, member_id, ErrorCode::InconsistentGroupProtocol);
         } else if member_id.is_empty() {

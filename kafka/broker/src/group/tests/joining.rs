@@ -152,6 +152,16 @@ fn group_max_size_keeps_newcomers_out() {
 }
 
 #[test]
+fn the_join_phase_ends_when_a_lower_group_max_size_rejects_the_last_member() {
+    let mut s = Scene::new();
+    let ids = s.stable(3);
+    s.coordinator.cx.settings.members_max = 2;
+    let tickets = Vec::from_iter(ids.iter().map(|id| s.join(Join::new().member(id))));
+    let errors = Vec::from_iter(tickets.into_iter().map(|ticket| s.joined(ticket).error));
+    assert_eq!(errors, [ErrorCode::None, ErrorCode::None, ErrorCode::GroupMaxSizeReached]);
+}
+
+#[test]
 fn a_new_member_makes_all_members_rejoin() {
     let mut s = Scene::new();
     let ids = s.stable(2);

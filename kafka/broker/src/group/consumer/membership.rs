@@ -125,11 +125,17 @@ impl ConsumerGroup {
         let has_names = !metadata.subscribed_topic_names.is_empty();
         let old_pattern = before.and_then(|before| before.pattern().cloned());
         let new_pattern = metadata.pattern().cloned();
+        let default = update.cx.settings.consumer.default_assignor();
+        let changes_vote = before.and_then(|before| before.assignor.as_ref()) != metadata.assignor.as_ref();
+        let old_assignor = changes_vote.then(|| self.assignor(default));
         update.records.push(records::member_metadata_record(update.group, id, &metadata));
         self.put_metadata(id, metadata);
         self.members.get_mut(id).into_iter().for_each(|member| member.charge_to(id, &update.cx.memory));
         self.update_patterns(update, old_pattern, new_pattern.clone());
         self.update_memory_charge(&update.cx.memory);
+        if old_assignor.is_some_and(|old| old.name() != self.assignor(default).name()) {
+            return true;
+        }
 
         // A new member without any topic changes no assignment, so it joins without a bump of the group epoch.
         let resolved = new_pattern.and_then(|pattern| self.patterns.get(&pattern));

@@ -287,6 +287,19 @@ fn the_assignor_is_voted_for() {
 }
 
 #[test]
+fn a_static_member_that_returns_with_another_assignor_causes_a_new_assignment() {
+    let mut s = Scene::with_topics(&[("t", 4)]);
+    let epoch = |s: &Scene| s.coordinator.describe_consumer(&"g".into()).unwrap().unwrap().assignment_epoch;
+    s.beat_now(Beat::join("a").instance("i")).unwrap();
+    let first = epoch(&s);
+    for (old, new, assignor, bumps) in [("a", "b", "uniform", 0), ("b", "c", "range", 1)] {
+        s.beat_now(Beat::at(old, -2).instance("i")).unwrap();
+        s.beat_now(Beat::join(new).instance("i").assignor(assignor)).unwrap();
+        assert_eq!(epoch(&s), first + bumps, "{assignor}");
+    }
+}
+
+#[test]
 pub(super) fn commits_need_the_epoch_in_which_the_partition_was_assigned() {
     let mut s = Scene::with_topics(&[("t", 2)]);
     s.settled(&["a"]);

@@ -227,7 +227,7 @@ pub const KEYS: &[GroupKey] = &[
         .at_most("group.consumer.max.session.timeout.ms", 60_000)
         .about("Session timeout: time without a heartbeat after which a member is removed from the group."),
     key("errors.deadletterqueue.copy.record.enable", Kind::Boolean, Rule::Any, "false")
-        .about("Whether dead letters have the original key and value."),
+        .about("Whether dead letters have the original key, value and headers."),
     key(DEAD_LETTER_TOPIC, Kind::String, Rule::Any, "")
         .about("Topic for the records that the share group rejects or fails to process; empty for none."),
     key("share.assignment.interval.ms", Kind::Int, Rule::Min(0), "1000")

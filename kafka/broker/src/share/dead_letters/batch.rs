@@ -1,4 +1,4 @@
-//! The records of a dead-letter topic, in Kafka's format: six headers, and optionally the original key and value.
+//! The records of a dead-letter topic, in Kafka's format: six headers, and optionally the original key, value and headers.
 
 use super::Letter;
 use super::target::Target;
@@ -12,6 +12,9 @@ pub(super) const BYTES_MAX: usize = 1 << 20;
 
 /// An upper bound for a record's lengths, deltas and attributes.
 const RECORD_OVERHEAD_BYTES: usize = 48;
+
+/// An upper bound for the two lengths of a header.
+const HEADER_OVERHEAD_BYTES: usize = 10;
 
 /// The dead letters for a prefix of a job's offsets.
 pub(super) struct Built {
@@ -114,14 +117,21 @@ impl Writer<'_> {
         ];
 
         let bare = RECORD_OVERHEAD_BYTES + headers.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
-        let size = |record: &Record<'_>| bare + record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len);
+        let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let size = |record: &Record<'_>| {
+            let copied = record.headers().map(|it| HEADER_OVERHEAD_BYTES + it.key.len() + length(it.value));
+            bare + length(record.key) + length(record.value) + copied.sum::<usize>()
+        };
         let original = original.filter(|record| HEADER_LEN + size(record) <= self.target.batch_bytes_max);
         self.bytes += original.map_or(bare, size);
         if self.builder.record_count() > 0 && self.bytes > self.target.batch_bytes_max.min(BYTES_MAX) {
             return false;
         }
 
-        let headers = headers.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
+        // The original may have its schema id in a header, and may be a dead letter itself.
+        let own = headers.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
+        let copied = original.into_iter().flat_map(Record::headers);
+        let headers = Vec::from_iter(copied.filter(|header| own.iter().all(|it| it.key != header.key)).chain(own));
         self.builder.append(self.wall_ms, original.and_then(|it| it.key), original.and_then(|it| it.value), &headers);
         true
     }

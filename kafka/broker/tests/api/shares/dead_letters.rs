@@ -4,7 +4,7 @@ use super::queue::*;
 use broker::config::resource::ResourceType;
 use broker::metadata::record;
 use broker::testing::Memory;
-use protocol::batch::{BatchBuilder, Limits, iter_batches};
+use protocol::batch::{BatchBuilder, Header, Limits, iter_batches};
 
 pub(super) const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const NAME: &str = "errors.deadletterqueue.topic.name";
@@ -50,6 +50,33 @@ fn rejected_and_exhausted_records_are_copied_if_they_fit() {
         ];
         assert_eq!(letters(q), expected);
         assert_eq!((q.stored(0), q.count(|it| it.dead_letters)), ((5, 0), 3));
+    });
+}
+
+#[test]
+fn a_copy_keeps_its_headers_except_those_of_an_earlier_dead_letter() {
+    each_queue(|q| {
+        let [a] = &mut q.members();
+        q.rig.world.topic("dlq.g", 1, &[(ENABLE, "true"), ("max.message.bytes", "500")]);
+        enable(q);
+        q.set("errors.deadletterqueue.copy.record.enable", "true");
+        let mut batch = BatchBuilder::new();
+        for schema in [&b"id"[..], &[b'x'; 400]] {
+            let headers = [(&b"schema"[..], schema), (b"__dlq.errors.topic", b"earlier")];
+            batch.append(
+                q.rig.world.now.wall_ms,
+                None,
+                Some(b"v"),
+                &headers.map(|(key, it)| Header { key, value: Some(it) }),
+            );
+        }
+        let seq = q.rig.send_batch(12, None, 0, &batch.build());
+        q.rig.produced(12, seq).unwrap().unwrap();
+
+        q.fetch(a, 2);
+        q.ack(a, &[(0, 1, &[REJECT])]).unwrap();
+        q.rig.world.advance(LOCK_MS);
+        assert_eq!(letters(q), ["id|t|0|0|g|1|Offset rejected by client.|v", "t|0|1|g|1|Offset rejected by client."]);
     });
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct TransferId(u64);
 /// Calling order: start transfers, [`Transfers::drive`], then [`Transfers::poll_task`] until it returns `None`.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
-    pub(super) settings: RelaySettings,
+    pub(crate) settings: RelaySettings,
     pub(crate) traffic: Traffic,
     last_id: u64,
     /// What the next [`Transfers::drive`] sends.

@@ -303,6 +303,11 @@ impl Leader {
         last_fetch_ms.is_some_and(|ms| now_ms >= ms + for_ms)
     }
 
+    /// Whether some follower in the ISR has not fetched for `for_ms`.
+    pub(crate) fn has_silent_follower(&self, for_ms: u64, now_ms: u64) -> bool {
+        self.in_sync().any(|follower| now_ms >= follower.last_fetch_ms + for_ms)
+    }
+
     /// Records which followers could be elected although they are outside the ISR.
     pub(crate) fn update_eligible(&mut self, is_eligible: impl Fn(i32) -> bool, now_ms: u64) {
         for follower in &mut self.followers {

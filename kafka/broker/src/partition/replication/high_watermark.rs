@@ -7,11 +7,20 @@ use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::Storage;
 
 impl<S: Storage> Partitions<S> {
-    /// Advances the high watermarks that were held back only for a follower that was about to join the ISR, and has not.
-    pub(crate) fn advance_high_watermarks(&mut self) {
+    /// Ends the waits for followers that do not come. A high watermark stops waiting for one that was about to join the ISR.
+    /// `acks=1` stops waiting for one in the ISR after `silent_ms`, because without a controller the ISR cannot shrink.
+    pub(crate) fn expire_follower_waits(&mut self, silent_ms: u64) {
         let behind = self.partitions_to_check().filter(|(_, it)| it.offsets.high_watermark() < it.offsets.durable());
         for key in behind.map(|(key, _)| *key).collect::<Vec<_>>() {
             self.maybe_advance_high_watermark(key);
+
+            let Some(partition) = self.table.get_mut(&key) else { continue };
+            if partition.leader().is_ok_and(|leader| leader.has_silent_follower(silent_ms, self.now_ms)) {
+                for waiter in Vec::from_iter(partition.purgatory.release_relayed_produces(partition.offsets.durable()))
+                {
+                    self.complete_waiter(key, waiter);
+                }
+            }
         }
     }
 

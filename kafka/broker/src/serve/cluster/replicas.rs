@@ -40,7 +40,9 @@ impl<S: Storage> Broker<S> {
             self.cluster.replica_check.begin(self.shard, &mut self.partitions, cluster, timer).map(Effect::Cluster),
         );
 
-        self.partitions.advance_high_watermarks();
+        self.partitions.update_idle_fetch_times(cluster);
+        // A follower does not fetch while it waits for a download.
+        self.partitions.expire_follower_waits(cluster.peer_timeout_ms() + self.relay.transfers.settings.timeout_ms);
         self.partitions.with_repairs(|repairs| repairs.schedule_repairs());
         self.cluster.faults.check_logs(&self.image, &self.partitions);
         self.publish_memory_refusals();
@@ -49,7 +51,6 @@ impl<S: Storage> Broker<S> {
             self.partitions.apply_dir_health(&self.image);
         }
 
-        self.partitions.update_idle_fetch_times(cluster);
         if self.cluster.check_isolation(self.now, &self.image, &self.settings, &self.partitions) {
             marks::reached!("node: an isolated node disconnected its clients");
             self.broadcast(|| ShardMessage::DisconnectClients);

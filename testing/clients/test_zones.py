@@ -241,6 +241,7 @@ def test_a_connection_that_is_older_than_its_route_is_closed(cluster, topic_name
         zoned.switch(cluster, topic_name, "bucket")
         old.send_produce(batch_of(B))
         assert old.is_closed()
+    cluster[2].says("INFO disconnected: its partition has a new route")
     with in_zone(cluster[2], topic_name) as new:
         assert new.produce(batch_of(A))[:2] == (0, 0)
 

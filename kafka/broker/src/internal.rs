@@ -33,11 +33,13 @@ use crate::metadata::{MetadataImage, features};
 use crate::{config, controller, metadata};
 
 pub const HOST_DEFAULT_PREFIX: &str = config::broker::HOST_DEFAULT_PREFIX;
+pub const NEW_ROUTE: &str = crate::relay::routes::NEW_ROUTE;
 pub const SCHEMA_REGISTRY_LISTENER: &str = config::schemas::LISTENER;
 pub const REGION_LOCAL_PRINCIPALS: &str = config::region::LOCAL_PRINCIPALS;
 pub const REGION_REPLICATE: &str = config::region::REPLICATE;
 pub const REMOTE_STORAGE_URL: &str = config::remote::URL;
 pub const BACKUP_ENABLE: &str = config::backup::ENABLE;
+pub const BACKUP_OLD_PASSWORD: &str = config::backup::OLD_PASSWORD;
 pub const BACKUP_PASSWORD: &str = config::backup::PASSWORD;
 pub const RESTORE_KEY: &str = metadata::restore::KEY;
 pub const RESTORE_CLIENT_ID: &str = metadata::restore::CLIENT_ID;

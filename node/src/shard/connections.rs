@@ -5,7 +5,7 @@ use super::Shard;
 use crate::mailboxes::MigratedConnection;
 use crate::store::{EngineChunk, EngineStore};
 use crate::zero_copy;
-use broker::internal::{Input, Storage};
+use broker::internal::{Input, NEW_ROUTE, Storage};
 use broker::{Broker, Client, Now, ShardId};
 use engine::io::Op;
 use engine::time::Mono;
@@ -170,17 +170,17 @@ where
         }
     }
 
-    /// Logs a closed or refused connection: as a warning if the peer is at fault, at info level after an I/O error or a
-    /// truncated request, and at debug level after a routine close.
+    /// Logs a closed or refused connection: as a warning if the peer is at fault, at info level after an I/O error, a
+    /// truncated request or a change of its route, and at debug level after a routine close.
     pub(super) fn log_disconnect(&mut self, what: &str, peer: SocketAddr, reason: &CloseReason) {
         let is_peer_error = match reason {
             CloseReason::PeerClosed | CloseReason::Idle { .. } | CloseReason::Stopping => {
                 return tracing::debug!(target: LOGGER, %peer, "{what}: {reason}");
             }
             CloseReason::Io(_) | CloseReason::PeerClosedInFrame { .. } => false,
+            CloseReason::Requested(why) => why != NEW_ROUTE,
             CloseReason::FrameLength { .. }
             | CloseReason::Slow { .. }
-            | CloseReason::Requested(_)
             | CloseReason::Tls(_)
             | CloseReason::TooMany { .. }
             | CloseReason::TooManyFromIp { .. } => true,

@@ -10,6 +10,9 @@ use crate::metadata::{MetadataImage, TopicImage};
 use protocol::Uuid;
 use rustc_hash::{FxHashMap, FxHashSet};
 
+/// Why a fenced connection is closed.
+pub(crate) const NEW_ROUTE: &str = "its partition has a new route (replication.path=bucket), so it must reconnect";
+
 /// How long a change or a fence matters. By then a client has seen the responses to all that it sent before.
 const HAZARD_MS: u64 = 60_000;
 

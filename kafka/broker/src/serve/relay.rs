@@ -12,6 +12,7 @@ use crate::io::{ShardId, Timer};
 use crate::partition::produce::compressed::recompress_before_upload;
 use crate::partition::request::{PartitionRequest, PartitionResponse, ProduceError, ProduceParams, ReplyTo};
 use crate::relay::outbound::{Part, announce_exemption, is_worth_uploading};
+use crate::relay::routes::NEW_ROUTE;
 use crate::relay::wire::{self, Message};
 use crate::relay::zones::{Caller, CallerId, names_rack, steer};
 use crate::relay::{Output, inbound};
@@ -70,10 +71,7 @@ impl<S: Storage> Broker<S> {
             return Ok(());
         }
         marks::reached!("relay: a producer had to reconnect");
-        Err(Disconnect::cannot_respond(
-            "its partition has a new route (replication.path=bucket), so it must reconnect; this needs no action"
-                .to_owned(),
-        ))
+        Err(Disconnect::cannot_respond(NEW_ROUTE.to_owned()))
     }
 
     /// Queues one partition of a Produce request for its upload or its leader. Returns it if it can be appended at once.

@@ -254,3 +254,22 @@ def test_a_purge_erases_what_has_left_the_logs_and_keeps_the_rest(tmp_path, sett
         restore("-b", node.address, "--topic", "cut", "--as", "copy")
         assert values(node, "copy") == [b"kept"]
         wait_for(lambda: ours("cluster", "status", "-b", node.address, code=None).code == 0)
+
+
+@pytest.mark.full
+def test_a_time_before_a_change_of_the_password_needs_the_old_one(tmp_path, settings):
+    password = "remote.log.backup.password"
+    changed = settings | {password: "another"}
+    both = changed | {"remote.log.backup.old.password": settings[password]}
+    with Watched(settings, data=tmp_path / "data") as node:
+        tiered.create(node.address, "t")
+        await_backup(Restore(tmp_path, settings))
+        before = moment()
+        await_backup(Restore(tmp_path, settings))
+    with Watched(both, data=tmp_path / "data"):
+        await_backup(Restore(tmp_path, changed))
+
+    assert "needs remote.log.backup.old.password too" in Restore(tmp_path, changed)("--dry-run", "--at", before, code=4)
+    restore = Restore(tmp_path, both)
+    restore("--dry-run", "--at", before)
+    assert "write -5m" in restore("--dry-run", "--at", "5m", code=2)

@@ -148,7 +148,9 @@ impl RestoreArgs {
 
 /// A time in the future is usually a local time without its zone.
 fn past_time(text: &str) -> Result<i64, String> {
-    match time::parse_timestamp_or_ago(text).map_err(|error| error.to_string())? {
+    let lacks_minus = || time::parse_timestamp_or_ago(&format!("-{text}")).is_ok();
+    let explain = |error| if lacks_minus() { format!("for that long ago, write -{text}") } else { format!("{error}") };
+    match time::parse_timestamp_or_ago(text).map_err(explain)? {
         at_ms if at_ms <= time::now_ms() => Ok(at_ms),
         at_ms => Err(format!("{} is in the future; add the time's zone, such as +02:00", time::text(at_ms))),
     }

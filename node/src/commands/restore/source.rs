@@ -3,7 +3,7 @@
 use crate::config::Config;
 use crate::failure::failed;
 use crate::start_args::StartArgs;
-use broker::internal::{BACKUP_PASSWORD, REMOTE_STORAGE_URL, SnapshotCipher};
+use broker::internal::{BACKUP_OLD_PASSWORD, BACKUP_PASSWORD, REMOTE_STORAGE_URL, SnapshotCipher};
 use bucket::{BlockingService, Settings, Store};
 use cli::exit::Exit;
 use cli::failure::Failure;
@@ -48,7 +48,9 @@ impl Source {
         let passwords = [std::env::var(PASSWORD_VARIABLE).ok(), config.statics.get(BACKUP_PASSWORD).cloned()];
         let password = passwords.into_iter().flatten().find(|it| !it.trim().is_empty());
         let location = location(|key| config.statics.get(key).cloned());
-        Ok(Source { settings, location, cipher: password.as_deref().map(SnapshotCipher::new), progress_mode })
+        let old_password = config.statics.get(BACKUP_OLD_PASSWORD).map(String::as_str);
+        let cipher = password.map(|password| SnapshotCipher::new(&password).with_old_password(old_password));
+        Ok(Source { settings, location, cipher, progress_mode })
     }
 
     pub(super) fn cipher(&self) -> Result<&SnapshotCipher, Failure> {
@@ -180,6 +182,8 @@ impl Source {
     pub(super) fn explain(&self, error: &BucketFailure) -> Failure {
         let message = format!("{}: {error}", self.settings);
         match error {
+            BucketFailure::Refused(cause) if cause.contains(BACKUP_PASSWORD) => Failure::new(Exit::Denied, message)
+                .hint(format!("a restore point from before a change of the password needs {BACKUP_OLD_PASSWORD} too")),
             BucketFailure::Refused(_) => Failure::new(Exit::Denied, message),
             BucketFailure::Corrupt(_) => Failure::failed(message)
                 .hint("a cluster that runs replaces objects; then run this command again")

@@ -9,7 +9,7 @@ use crate::config::alter::Operation;
 use crate::config::resource::ResourceType;
 use crate::io::Timer;
 use crate::metadata::MetadataImage;
-use crate::metadata::backup::{PROBLEM, REQUEST_DELAY, REQUESTED, RESOURCE, SERVED};
+use crate::metadata::backup::{PROBLEM, REQUESTED, RESOURCE, SERVED};
 use crate::region::error_name;
 use protocol::ErrorCode;
 use protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -132,7 +132,7 @@ impl FinalRestorePoint {
         } else if image.partitions().any(|partition| partition.leader < 0) {
             Some("a partition is offline".to_owned())
         } else {
-            let delay = image.backup_value(REQUEST_DELAY).unwrap_or("the bucket or a node is slow");
+            let delay = image.point_request_delay();
             timer.is_due(self.since_ms + WAIT_MS_MAX).then(|| delay.to_owned())
         }
     }

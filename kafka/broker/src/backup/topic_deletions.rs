@@ -5,7 +5,7 @@ use super::stream::DELETION_WAIT_MS_MAX;
 use crate::controller::Controller;
 use crate::io::Now;
 use crate::metadata::MetadataImage;
-use crate::metadata::backup::{REQUEST_DELAY, REQUESTED, SERVED};
+use crate::metadata::backup::{REQUESTED, SERVED};
 use std::collections::VecDeque;
 
 /// The wait while no restore point is to be expected. The request for one still makes the streams write, and the cause may be
@@ -79,7 +79,7 @@ impl<R> TopicDeletions<R> {
             if now_ms < first.deadline_ms {
                 return None;
             }
-            let delay = image.backup_value(REQUEST_DELAY).unwrap_or("the bucket or a node is slow");
+            let delay = image.point_request_delay();
             tracing::warn!(
                 "deleting topics without a new restore point: {delay}. The backup may lack their last records"
             );

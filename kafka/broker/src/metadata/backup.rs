@@ -87,6 +87,11 @@ impl MetadataImage {
         self.backup_number(REQUESTED).filter(|number| Some(*number) > self.backup_number(SERVED))
     }
 
+    /// Why that request is not served yet.
+    pub(crate) fn point_request_delay(&self) -> &str {
+        self.backup_value(REQUEST_DELAY).or(self.backup_value(PROBLEM)).unwrap_or("the bucket or a node is slow")
+    }
+
     /// `None` until a restore point has been requested.
     pub(crate) fn point_requests(&self) -> Option<PointRequests> {
         let mut requests = PointRequests::default();

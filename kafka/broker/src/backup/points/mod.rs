@@ -46,6 +46,9 @@ const RECHECK_MS: u64 = 200;
 const PURGING: &str = "a purge is under way, so there are no earlier restore points. If `ringlog restore --purge` was \
                        interrupted, run it again";
 
+const WATCHING: &str = "all brokers have restarted, so the cluster first checks that no copy of it uses the bucket. If the \
+                        bucket works, that takes up to 40 s";
+
 /// Calling order: [`RestorePoints::handle_response`] or [`RestorePoints::handle_result`], then
 /// [`RestorePoints::drive`], then [`RestorePoints::poll_request`].
 #[derive(Debug, Default)]
@@ -170,6 +173,9 @@ impl RestorePoints {
             self.run += 1;
             self.term =
                 Some(Box::new(Term { controller_epoch, directory: directory.into(), due_ms: 0, running: None }));
+        }
+        if is_watching_bucket(cx.image) {
+            delay_requests(cx, WATCHING);
         }
         if self.writing.is_none() {
             self.sample(cx, settings, timer);
@@ -478,9 +484,19 @@ fn handle_denial(cx: &mut Context<'_>, denial: &Denial) {
 
 /// Tells those who have requested a restore point what it is waiting for.
 fn delay_requests(cx: &mut Context<'_>, delay: &str) {
+    let delay = if is_watching_bucket(cx.image) { WATCHING } else { delay };
     if cx.image.pending_point_request().is_some() && cx.image.backup_value(REQUEST_DELAY) != Some(delay) {
         change(cx, |plan| plan.delay_point_requests(delay));
     }
+}
+
+/// Whether a request waits because no broker has shown yet that the cluster is no copy.
+fn is_watching_bucket(image: &MetadataImage) -> bool {
+    image.pending_point_request().is_some()
+        && image.written_token().is_some()
+        && image.history_problem().is_none()
+        && image.brokers().into_iter().filter(|id| image.is_active(*id)).map(|id| image.is_broker_confirmed(id)).max()
+            == Some(false)
 }
 
 /// Whether the last restore point is not in the committed metadata yet. The next one waits for that: on slow disks, their records

@@ -67,6 +67,7 @@ def test_a_rolled_back_node_changes_nothing_until_it_continues_as_a_new_history(
         assert contents(directory_bucket) == objects
 
         new_id = re.search(r"new history, in (\S+)/", restore("-b", node.address, "--new-history"))[1]
+        assert "has no problem" in restore("-b", node.address, "--new-history", code=1)
         tiered.await_offload(node.address, "history", 50)
         await_backup(restore, "--from", new_id)
         await_status(node.address, 0)
@@ -154,3 +155,15 @@ def test_a_cluster_that_is_rolled_back_continues_with_replicas_that_knew_differe
         wait_for(lambda: all(tiered.segments(node.data, "history")[0] >= 50 for node in cluster.nodes), seconds=120)
         cluster.stop(cluster.leader("history").id)
         assert tiered.read(cluster.client, "history", 65) == list(range(65))
+
+
+@pytest.mark.full
+def test_a_request_for_a_restore_point_says_that_a_moved_node_watches_the_bucket(tmp_path, settings):
+    settings |= {"remote.log.backup.interval.ms": 10_000, "remote.log.manager.task.interval.ms": 10_000}
+    with Watched(settings, data=tmp_path / "node") as node:
+        create(node.address, ["t"])
+        wait_for(lambda: ours("backup", "-b", node.address, code=None).code == 0)
+    copy(tmp_path / "node", tmp_path / "moved")
+
+    with Watched(settings, data=tmp_path / "moved") as node:
+        assert "checks that no copy of it uses the bucket" in ours("backup", "-b", node.address, timeout=180).err

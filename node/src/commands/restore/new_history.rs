@@ -15,7 +15,7 @@ use cli::failure::{Failure, Outcome};
 use cli::io::Io;
 use cli::options::progress_mode;
 use cli::progress::{Progress, ProgressMode};
-use client::admin::tiers::Scope;
+use client::admin::tiers::{Report, Scope};
 use client::{Isolation, OffsetSpec, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
@@ -26,6 +26,7 @@ use tiering::keys;
 use tiering::request::{RemotePartition, RemoteTopic};
 
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// From each tiered partition's local log start offset to its tiered end. The other history has the same records below that.
@@ -51,9 +52,7 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
         return Err(Failure::usage(format!("cluster {cluster_id} does not use this bucket; nothing was changed"))
             .hint("give this command the settings of one of its nodes"));
     }
-    let has_problem =
-        reports.iter().any(|it| it.outage.is_some() || it.backup.as_ref().is_some_and(|it| it.problem.is_some()));
-    if !has_problem && !args.force {
+    if !has_problem(&reports) && !args.force {
         return Err(Failure::failed(format!(
             "the cluster has no problem with {old}/ in its bucket; nothing was changed"
         ))
@@ -86,7 +85,22 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     if inheritance.directories.contains(&old) {
         io.notice("if the old history's cluster still runs, its retention deletes those tiered records for both");
     }
+    await_recovery(&mut target, progress_mode);
     Ok(())
+}
+
+fn has_problem(reports: &[Report]) -> bool {
+    reports.iter().any(|it| it.outage.is_some() || it.backup.as_ref().is_some_and(|it| it.problem.is_some()))
+}
+
+/// While the brokers report the old history's problem, the same command would begin yet another history.
+fn await_recovery(target: &mut Target, progress_mode: ProgressMode) {
+    let (_progress, started) = (Progress::begin(progress_mode, "waiting for the first upload"), Instant::now());
+    while started.elapsed() < RECOVERY_TIMEOUT
+        && running::reports(target, Scope::Totals).is_ok_and(|it| has_problem(&it))
+    {
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// Waits until every broker has stopped its uploads, and every tiered partition has a leader.

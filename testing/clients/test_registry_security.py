@@ -183,3 +183,11 @@ def test_the_nodes_of_a_secured_cluster_write_with_their_own_credentials(tmp_pat
         for it in cluster.nodes:
             assert [basic_api(it.url, ca, "node").schema(schema_id)["name"] for schema_id in ids] == ["R1", "R2", "R3"]
             assert [basic_api(it.url, ca, user).try_register("s", '"int"')[0] for user in (None, "app")] == [401, 403]
+
+
+def test_a_client_without_the_required_certificate_learns_why(tmp_path):
+    url = f"https://127.0.0.1:{servers.free_port()}"
+    stores = {"ssl.keystore.location": issue(tmp_path, "broker", "/CN=broker"), "ssl.truststore.location": tmp_path / "ca.pem"}
+    with servers.Ringlog(["--shards", "1"], settings={LISTENER: url, "ssl.client.auth": "required", **stores}):
+        client = servers.write_properties(tmp_path / "client", {"schema.registry.url": url, "ssl.truststore.location": tmp_path / "ca.pem"})
+        assert "requires a client certificate" in ours("schemas", "list", "--command-config", client, code=3).err

@@ -136,6 +136,12 @@ impl Registry {
             failure = failure.hint("`ringlog --registry` starts a broker with a registry");
             failure =
                 failure.hint("--registry-url URL names another registry, as does the property schema.registry.url");
+        } else if matches!(error, Error::Unreachable(why) if why.contains("CertificateRequired")) {
+            failure = failure
+                .hint("the registry requires a client certificate: --command-config FILE supplies ssl.keystore.*");
+            failure = failure.hint(
+                "a node's ssl.client.auth applies to its registry too; listener.name.NAME.ssl.client.auth does not",
+            );
         } else if matches!(error, Error::Unreachable(why) if why.contains("its certificate")) {
             failure = failure.hint("--command-config FILE supplies the ssl.truststore.* properties");
         } else if matches!(error, Error::Unreachable(_) | Error::Rejected { code: 404, .. }) {

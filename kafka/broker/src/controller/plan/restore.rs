@@ -98,7 +98,7 @@ impl Plan {
         }
         self.check_cluster_can_tier().map_err(|why| {
             policy_violation(format!(
-                "every broker needs the backup's bucket in {}, as for tiered storage: {why}",
+                "unless this is a --drill, every broker needs the backup's bucket in {}, as for tiered storage: {why}",
                 remote::URL
             ))
         })

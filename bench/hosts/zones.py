@@ -38,8 +38,8 @@ ZONES = (1, 2, 3)
 MODES = {"off": "Off", "1": "Stage 1", "2": "Stage 2"}
 RECORD_BYTES = 16 << 10
 DELAYS_S = {"^PUT ": 0.15, "^GET ": 0.05}
-#: For the clients' processes to start, and then for their connections and the first objects.
-START_S, WARM_UP_S = 3, 4
+#: For the clients' processes to start, and then for the backlog from each partition's first write, which creates its files.
+START_S, WARM_UP_S = 3, 20
 IDLE_S = 5
 #: A node that has fallen back tries the bucket again within this time.
 RECOVERY_S = 15

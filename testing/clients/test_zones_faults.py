@@ -1,6 +1,5 @@
 """`replication.path=bucket` when the bucket or a node fails, and the objects that are left afterwards."""
 import contextlib
-import os
 import signal
 import time
 
@@ -92,31 +91,25 @@ def test_acks_1_gets_no_error_when_the_isr_falls_below_its_minimum(tmp_path, fau
                 cluster[3].process.send_signal(signal.SIGCONT)
 
 
-def test_under_min_isr_a_follower_does_not_wait_for_the_downloads_of_other_topics(tmp_path, faulty_bucket):
+def test_under_min_isr_acks_1_waits_for_the_remaining_follower(tmp_path, faulty_bucket):
     with zoned.cluster(tmp_path, faulty_bucket) as cluster:
         create(cluster, "t", zoned.RELAYED | {"min.insync.replicas": "3"})
         create(cluster, "busy")
-        cluster[3].stop()
-        for topic in ("t", "busy"):
-            cluster.await_isr(topic, 2)
+        with in_zone(cluster[1], "busy") as large, in_zone(cluster[1], "t") as small, fault(faulty_bucket, "delays_s", {DOWNLOADS: 2.5}):
+            def start_download(connection, value, acks):
+                before = count(faulty_bucket, DOWNLOADS)
+                connection.send_produce(batch_of(value), acks)
+                wait_for(lambda: count(faulty_bucket, DOWNLOADS) > before, every=0.005)
 
-        def holds(topic, value):
-            return (segment := cluster[2].segment(f"{topic}-0")).exists() and value in segment.read_bytes()
+            # The ISR shrinks during the batch's own download.
+            start_download(small, A, 1)
+            cluster[3].process.terminate()
+            assert small.produced().error == 0 and A in cluster[2].segment().read_bytes()
 
-        def overtakes():
-            value, before = os.urandom(1000), count(faulty_bucket, DOWNLOADS)
-            large.send_produce(batch_of(value))
-            wait_for(lambda: count(faulty_bucket, DOWNLOADS) > before or holds("busy", value), every=0.005)
-            assert small.produce(batch_of(value), acks=1).error == 0
-            wait_for(lambda: holds("t", value), every=0.005)
-            # A fetcher that they share writes both at about the same time.
-            time.sleep(0.5)
-            is_first = not holds("busy", value)
-            assert large.produced().error == 0
-            return is_first
-
-        with in_zone(cluster[1], "busy") as large, in_zone(cluster[1], "t") as small, fault(faulty_bucket, "delays_s", {DOWNLOADS: 2}):
-            wait_for(overtakes, 30)
+            # A direct batch follows another topic's download.
+            cluster.await_isr("t", 2)
+            start_download(large, A, -1)
+            assert small.produce(batch_of(B), acks=1).error == 0 and B in cluster[2].segment().read_bytes()
 
 
 def test_acks_1_goes_on_without_a_controller_quorum(tmp_path, faulty_bucket):

@@ -106,10 +106,7 @@ impl Fetchers {
             self.fetcher_ids.assign(key, leader, cluster.fetchers_from(image.layers(), image.is_ringlog(leader)));
         let partition_epoch = AssignedEpoch::Partition(PartitionEpoch(state.partition_epoch));
         Some(if state.isr.contains(&me) {
-            // Under min ISR, `acks=1` cannot wait for a commit, so the follower must not lag behind others' downloads.
-            let is_relayed = image.is_relayed(topic)
-                && image.is_worth_relaying_with(leader)
-                && state.isr.len() >= topic.min_isr_to_commit(state);
+            let is_relayed = image.is_relayed(topic) && image.is_worth_relaying_with(leader);
             let channel = if is_relayed { Channel::Relayed(fetcher_id) } else { Channel::InSync(fetcher_id) };
             ((leader, channel), AssignedEpoch::Leader(LeaderEpoch(state.leader_epoch)))
         } else if topic.settings.follower_throttled_replicas.has(key.index, me)

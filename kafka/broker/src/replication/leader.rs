@@ -215,6 +215,11 @@ impl Leader {
         })
     }
 
+    /// The lowest durable offset in the ISR, whatever its size.
+    pub(crate) fn replicated_offset(&self, leader_durable: Offset) -> Offset {
+        self.in_sync().map(FollowerProgress::durable_offset).fold(leader_durable, Offset::min)
+    }
+
     /// The lowest log start offset in the ISR, for which DeleteRecords waits. It is -1 until each follower in the ISR has fetched.
     pub(crate) fn low_watermark(&self, leader_log_start: Offset) -> Offset {
         let starts = self.in_sync().map(|follower| Offset(follower.last_fetch.map_or(-1, |fetch| fetch.log_start)));

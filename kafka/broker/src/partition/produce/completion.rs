@@ -29,7 +29,7 @@ impl AppendQueues {
                 self.acknowledged.push_back((reply_to, result));
             }
             // Followers lag by a download, even for direct batches, so every election would lose what only the leader has.
-            Acks::Leader if partition.metadata.is_relayed() && partition.can_await_commit(end) => {
+            Acks::Leader if partition.metadata.is_relayed() && end > partition.offsets.high_watermark() => {
                 partition.purgatory.await_commit(end, Waiter::RelayedProduce(reply_to, result));
             }
             Acks::Leader if end > partition.offsets.durable() => {
@@ -53,14 +53,6 @@ impl AppendQueues {
             }
         }
         others
-    }
-}
-
-impl<C> Partition<C> {
-    /// Whether records up to `end` are yet to be committed, and can be.
-    #[cold]
-    fn can_await_commit(&self, end: Offset) -> bool {
-        end > self.offsets.high_watermark() && self.leader().is_ok_and(|leader| leader.has_min_isr())
     }
 }
 

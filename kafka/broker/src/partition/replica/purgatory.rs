@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub(crate) enum Waiter {
     /// A Produce request, with the result that it gets on success.
     Produce(ReplyTo, ProduceResult),
-    /// An `acks=1` produce that waits for followers which lag by a download. Under min ISR, it waits for the leader alone.
+    /// An `acks=1` produce that waits for the followers in the ISR, which lag by a download. Min ISR does not apply to it.
     RelayedProduce(ReplyTo, ProduceResult),
     TxnMarker(ReplyTo),
     /// An append by one of this shard's coordinators.
@@ -154,15 +154,14 @@ impl<C> Purgatory<C> {
         })
     }
 
-    /// Makes the `acks=1` produces wait for the durable offset alone. Returns those that `durable` already satisfies.
-    pub(crate) fn release_relayed_produces(&mut self, durable: Offset) -> impl Iterator<Item = Waiter> {
-        let is_relayed = |(_, waiter): &(Offset, Waiter)| matches!(waiter, Waiter::RelayedProduce(..));
-        let (relayed, others): (VecDeque<_>, _) = self.awaiting_commit.0.drain(..).partition(is_relayed);
+    /// Removes the `acks=1` produces that end at or below `offset`, which need not be committed.
+    #[cold]
+    pub(crate) fn take_relayed_produces(&mut self, offset: Offset) -> Vec<Waiter> {
+        let is_ready =
+            |(end, waiter): &(Offset, Waiter)| *end <= offset && matches!(waiter, Waiter::RelayedProduce(..));
+        let (ready, others): (VecDeque<_>, _) = self.awaiting_commit.0.drain(..).partition(is_ready);
         self.awaiting_commit.0 = others;
-        for (end, waiter) in relayed {
-            self.awaiting_durable.insert(end, waiter);
-        }
-        self.drain_durable(durable)
+        ready.into_iter().map(|(_, waiter)| waiter).collect()
     }
 
     pub(crate) fn has_replay(&self) -> bool {

@@ -16,8 +16,7 @@ impl<S: Storage> Partitions<S> {
 
             let Some(partition) = self.table.get_mut(&key) else { continue };
             if partition.leader().is_ok_and(|leader| leader.has_silent_follower(silent_ms, self.now_ms)) {
-                for waiter in Vec::from_iter(partition.purgatory.release_relayed_produces(partition.offsets.durable()))
-                {
+                for waiter in partition.purgatory.take_relayed_produces(partition.offsets.durable()) {
                     self.complete_waiter(key, waiter);
                 }
             }
@@ -51,9 +50,10 @@ impl<S: Storage> Replicas<'_, S> {
             }
             Role::Follower(follower) => Some(follower.committed_offset(durable)),
         };
-        let Some(high_watermark) = committed.filter(|offset| *offset > partition.offsets.high_watermark()) else {
+        let Some(high_watermark) = committed else { return self.acknowledge_under_min_isr(key) };
+        if high_watermark <= partition.offsets.high_watermark() {
             return;
-        };
+        }
 
         partition.offsets.advance_high_watermark(high_watermark);
         partition.producers.transactions.advance_high_watermark(high_watermark.0);
@@ -70,5 +70,18 @@ impl<S: Storage> Replicas<'_, S> {
             self.advance_log_start(key, log_start.0);
         }
         self.wake_fetches_for_high_watermark(key);
+    }
+
+    /// Nothing is committed under min ISR, but `acks=1` needs only the replicas that are left in the ISR.
+    #[cold]
+    fn acknowledge_under_min_isr(&mut self, key: PartitionKey) {
+        let Some(partition) = self.table.get_mut(&key) else { return };
+        let Ok(replicated) = partition.leader().map(|leader| leader.replicated_offset(partition.offsets.durable()))
+        else {
+            return;
+        };
+        for waiter in partition.purgatory.take_relayed_produces(replicated) {
+            self.follow_up(FollowUp::Complete(key, waiter));
+        }
     }
 }

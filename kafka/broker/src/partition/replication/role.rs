@@ -45,16 +45,13 @@ impl<S: Storage> Partitions<S> {
         // A replica that is out of sync must still see every tombstone and marker when it catches up.
         self.store.set_keep_tombstones(partition.log, state.isr.len() < state.replicas.len());
 
-        let (mut under_min_isr, mut released) = (Vec::new(), Vec::new());
+        let mut under_min_isr = Vec::new();
         if state.leader == me {
             if is_new_epoch || !partition.status.is_leader() {
                 let forgets = marks::injected_bug!("leader: forget where its epoch began");
                 partition.status.become_leader(if forgets { Offset(0) } else { partition.offsets.log_end() });
             }
             under_min_isr = partition.update_isr(state, topic.min_isr_to_commit(state), self.now_ms);
-            if partition.leader().is_ok_and(|leader| !leader.has_min_isr()) {
-                released.extend(partition.purgatory.release_relayed_produces(partition.offsets.durable()));
-            }
         } else if is_new_epoch {
             partition.status.become_follower();
         }
@@ -67,9 +64,6 @@ impl<S: Storage> Partitions<S> {
         if state.leader == me {
             for (reply_to, error) in under_min_isr {
                 self.fail_produce(reply_to, error);
-            }
-            for waiter in released {
-                self.complete_waiter(key, waiter);
             }
             // Delayed fetches must learn that their leader epoch is fenced.
             if is_new_epoch {

@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Iterator
 
+import registries
 import servers
 import tiered
 from clusters import LONG_TIMEOUTS, QUIET, Cluster, Node
@@ -38,14 +39,14 @@ class Restore:
 
 
 @contextlib.contextmanager
-def nodes(folder: pathlib.Path, settings: dict, size: int = 1) -> Iterator[Cluster]:
+def nodes(folder: pathlib.Path, settings: dict, size: int = 1, has_registry: bool = False) -> Iterator[Cluster]:
     """A new cluster with an id of its own. Leaving the `with` kills it, and wipes its disks."""
     factors = {f"{topic}.replication.factor": size for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")}
     factors |= {"transaction.state.log.min.isr": 1, "share.coordinator.state.topic.min.isr": 1}
     with Cluster([Node(folder, node_id) for node_id in range(1, size + 1)], LONG_TIMEOUTS | factors | settings) as cluster:
         cluster.id, cluster.address = next(CLUSTER_IDS), cluster[1].address
         cluster[1].format(cluster_id=cluster.id)
-        yield cluster.start()
+        yield (registries.with_registries(cluster) if has_registry else cluster).start()
     for node in cluster.nodes:
         shutil.rmtree(node.data)
 

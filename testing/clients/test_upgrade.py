@@ -1,16 +1,18 @@
 """Rolling upgrades from the binaries of releases 0.2 to 0.4, and the rollbacks, under load. If this breaks, an upgrade loses records
 or cannot be undone."""
 import contextlib
+import json
 import re
 import subprocess
 import threading
 
 import needs
 import pytest
+import registries
 import servers
 import tiered
 from clusters import CLUSTER_ID, LONG_TIMEOUTS, Cluster, Load, Node, over_quic
-from confluent_kafka import Consumer, KafkaException
+from confluent_kafka import Consumer, KafkaError, KafkaException
 from ours import Running, command, ours, wait_for
 from restores import Restore, await_backup, backup_settings, nodes
 from transactors import begin, initialized
@@ -109,12 +111,12 @@ def wait_until_safe_to_stop(cluster, node):
 
 
 @contextlib.contextmanager
-def under_load(folder, links, release, settings=None):
+def under_load(folder, links, release, settings=None, has_registry=False):
     """Yields three nodes of a release, and a function that waits for every client to progress. In the end, no record may be lost or
     duplicated."""
     settings = {**SETTINGS, **(over_quic(folder) if links == "quic" else {}), **(settings or {})}
     with Cluster([VersionedNode(folder, n, release=release) for n in (1, 2, 3)], settings) as cluster:
-        cluster.start()
+        (registries.with_registries(cluster) if has_registry else cluster).start()
         for topic in ("in", "out"):
             cluster.create(topic, 3, config={"segment.ms": "10000"})
 
@@ -156,6 +158,25 @@ def roll_back(cluster, all_go_on, release):
     ours("configs", "set", "broker", "default", "log.retention.ms=86400000", "-b", cluster[1].address)
 
 
+def evolve_schema(cluster, schemas):
+    """Registers a version through each node, and adds it to `schemas`. Every leader must accept its id, and no other."""
+    for index, node in enumerate(cluster.nodes):
+        schema = {"type": "record", "name": "Typed", "fields": [{"name": f"f{len(schemas)}", "type": "int", "default": 0}]}
+        schema_id = node.api.register("typed-value", json.dumps(schema))
+        assert schema_id not in schemas
+        schemas[schema_id] = schema
+        assert cluster.write("typed", [registries.framed(schema_id, b"\0")], index) == []
+        [error] = cluster.write("typed", [registries.framed(schema_id + 1, b"\0")], index)
+        assert error.code() == KafkaError.INVALID_RECORD
+    check_schemas(cluster, schemas)
+
+
+def check_schemas(cluster, schemas):
+    for node in cluster.nodes:
+        wait_for(lambda node=node: node.api.call("GET", "/subjects/typed-value/versions") == (200, list(range(1, len(schemas) + 1))))
+        assert {schema_id: node.api.schema(schema_id) for schema_id in schemas} == schemas
+
+
 def test_upgrade_from_0_4_roll_back_and_upgrade_again_under_load(tmp_path):
     with under_load(tmp_path, "tcp", "0.4") as (cluster, all_go_on):
         for node in cluster.nodes:
@@ -172,18 +193,20 @@ def test_upgrade_from_0_4_roll_back_and_upgrade_again_under_load(tmp_path):
         assert cluster.read("new") == {0: [b"written by the old version"]}
 
 
-def test_the_bucket_and_the_backup_of_0_4_stay_whole_through_an_upgrade_and_a_rollback(tmp_path, directory_bucket):
-    settings, written = backup_settings(directory_bucket), []
+def test_the_bucket_the_backup_and_the_schemas_of_0_4_stay_whole_through_an_upgrade_and_a_rollback(tmp_path, directory_bucket):
+    settings, written, schemas = backup_settings(directory_bucket), [], {}
     restore = Restore(tmp_path, settings)
     for name in ("old", "new"):
         (tmp_path / name).mkdir()
 
-    with under_load(tmp_path / "old", "tcp", "0.4", settings) as (cluster, clients_go_on):
+    with under_load(tmp_path / "old", "tcp", "0.4", settings, has_registry=True) as (cluster, clients_go_on):
         cluster.create("history", 1, config=tiered.TIERED)
+        cluster.create("typed", 3, config=registries.VALIDATED)
 
         def all_go_on():
             """Each mix of releases uploads, serves what the earlier ones have uploaded, and takes a restore point."""
             clients_go_on()
+            evolve_schema(cluster, schemas)
             numbers = range(len(written), len(written) + tiered.SEGMENT_RECORDS + 1)
             tiered.write(cluster.client, "history", numbers)
             written.extend(numbers)
@@ -204,9 +227,10 @@ def test_the_bucket_and_the_backup_of_0_4_stay_whole_through_an_upgrade_and_a_ro
         fed, copied = cluster.read("in"), cluster.read("out")
         await_backup(restore)
 
-    with nodes(tmp_path / "new", settings, 2) as restored:
+    with nodes(tmp_path / "new", settings, 2, has_registry=True) as restored:
         assert "The cut is consistent" in restore("-b", restored.address)
         assert tiered.read(restored.client, "history", len(written)) == written
+        check_schemas(restored, schemas)
         inputs, outputs = restored.read("in"), restored.read("out")
         for index in range(3):
             assert inputs[index][:len(fed[index])] == fed[index] and outputs[index][:len(copied[index])] == copied[index]

@@ -168,6 +168,9 @@ pub const CLIENT_SOFTWARE_BYTES_MAX: usize = 1024;
 /// The byte limit for reading exactly one batch: a read always returns its first batch in full.
 pub const LOOKUP_BYTES: usize = 1;
 
+/// One read of the scan for a log's largest timestamp.
+pub(crate) const TIMESTAMP_SCAN_STEP_BYTES: usize = 256 << 10;
+
 /// A record set up to this size is copied out of its receive buffer when it must wait for storage, so that it does not
 /// pin that buffer. A larger one uses enough of the buffer to justify keeping it.
 pub const COPIED_RECORDS_BYTES_MAX: usize = 4 << 10;

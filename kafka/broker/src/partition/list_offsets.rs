@@ -121,6 +121,9 @@ impl<S: Storage> Partitions<S> {
         }
 
         match self.store.max_timestamp(log).map(|(_, offset)| Offset(offset)) {
+            Some(offset) if offset < partition.offsets.log_start() => {
+                self.with_replicas(|replicas| replicas.start_timestamp_scan(reply_to, key, params));
+            }
             Some(offset) if offset < partition.offsets.high_watermark() => {
                 self.search_timestamp_from(reply_to, key, params, offset.max(from));
             }
@@ -152,6 +155,9 @@ impl<S: Storage> Partitions<S> {
             let range = ReadRange { from: offset.0, upto, max_bytes: LOOKUP_BYTES, at_least_one: true };
 
             let search = match self.store.read(log, range) {
+                StoreRead::Bytes(chunks) if is_largest_in_doubt(partition, params, &chunks) => {
+                    return self.with_replicas(|replicas| replicas.start_timestamp_scan(reply_to, key, params));
+                }
                 StoreRead::Bytes(chunks) => search_batch(partition, params, &chunks),
                 StoreRead::Disk => {
                     let read = DiskRead::ListOffsets { reply_to, key, params: *params, from: offset };
@@ -185,7 +191,12 @@ impl<S: Storage> Partitions<S> {
             return;
         }
 
-        let is_tiered = self.table.get(&key).is_some_and(|partition| partition.tiered().is_some());
+        let partition = self.table.get(&key);
+        if partition.zip(read.as_ref().ok()).is_some_and(|(it, chunks)| is_largest_in_doubt(it, params, chunks)) {
+            return self.with_replicas(|replicas| replicas.start_timestamp_scan(reply_to, key, params));
+        }
+
+        let is_tiered = partition.is_some_and(|partition| partition.tiered().is_some());
         let chunks = read.map_err(|fault| match fault {
             ReadFault::OffsetOutOfRange if is_tiered => ErrorCode::OffsetNotAvailable,
             fault => error_code(&fault),
@@ -313,7 +324,14 @@ fn epoch_at<S: Storage>(store: &S, partition: &Partition<S::Chunk>, offset: Offs
     low
 }
 
-/// Searches the first batch in `chunks`, among the records that the client may read.
+/// Whether the batch with the log's largest timestamp begins with deleted records, one of which may have that timestamp.
+fn is_largest_in_doubt<C: Chunk>(partition: &Partition<C>, params: &ListOffsetsParams, chunks: &[C]) -> bool {
+    params.timestamp == MAX_TIMESTAMP
+        && BatchView::parse(&concat_chunks(chunks))
+            .is_ok_and(|(batch, _)| batch.base_offset() < partition.offsets.log_start().0)
+}
+
+/// Searches the first batch in `chunks`.
 pub(super) fn search_batch<C: Chunk>(
     partition: &Partition<C>,
     params: &ListOffsetsParams,
@@ -323,9 +341,23 @@ pub(super) fn search_batch<C: Chunk>(
         return Ok(Search::Done(TimestampAndOffset::NONE));
     }
     let bytes = concat_chunks(chunks);
-    let corrupt = |_| ErrorCode::CorruptMessage;
-    let (batch, _) = BatchView::parse(&bytes).map_err(corrupt)?;
+    let (batch, _) = BatchView::parse(&bytes).map_err(|_| ErrorCode::CorruptMessage)?;
 
+    Ok(match search_records(partition, params, &batch)? {
+        Some(best) => Search::Done(best),
+        None if params.timestamp >= 0 && batch.next_offset() < partition.readable_end(params.read_committed).0 => {
+            Search::ContinueAt(Offset(batch.next_offset()))
+        }
+        None => Search::Done(TimestampAndOffset::NONE),
+    })
+}
+
+/// Searches those records of `batch` that the client may read.
+pub(super) fn search_records<C>(
+    partition: &Partition<C>,
+    params: &ListOffsetsParams,
+    batch: &BatchView<'_>,
+) -> Result<Option<TimestampAndOffset>, ErrorCode> {
     let Offset(readable_end) = partition.readable_end(params.read_committed);
     let readable = batch.base_offset().max(partition.offsets.log_start().0)..batch.next_offset().min(readable_end);
     let mut best = None::<TimestampAndOffset>;
@@ -339,13 +371,6 @@ pub(super) fn search_batch<C: Chunk>(
                 best = Some(TimestampAndOffset { timestamp, offset, epoch: batch.leader_epoch() });
             }
         })
-        .map_err(corrupt)?;
-
-    Ok(match best {
-        Some(best) => Search::Done(best),
-        None if params.timestamp >= 0 && batch.next_offset() < readable_end => {
-            Search::ContinueAt(Offset(batch.next_offset()))
-        }
-        None => Search::Done(TimestampAndOffset::NONE),
-    })
+        .map_err(|_| ErrorCode::CorruptMessage)?;
+    Ok(best)
 }

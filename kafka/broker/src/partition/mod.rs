@@ -62,6 +62,7 @@ pub(crate) mod repair;
 pub mod replay;
 pub(crate) mod replication;
 mod stats;
+mod timestamp_scan;
 
 #[doc(hidden)]
 pub use crate::compat::partition::in_partition::*;

@@ -5,6 +5,7 @@ use crate::io::Offset;
 use crate::partition::remote::leader::SessionId;
 use crate::partition::replicas::Replicas;
 use crate::partition::request::{FetchParams, FetchResult, ListOffsetsParams, ReplyTo};
+use crate::partition::timestamp_scan::TimestampScan;
 use crate::partition::{PartitionKey, PartitionOutput, Partitions};
 use crate::store::{LogId, ReadFault, ReadRange, Storage, StoreRead};
 use protocol::ErrorCode;
@@ -29,6 +30,7 @@ pub(in crate::partition) enum DiskRead<C> {
         /// The search has ruled out all records below this offset.
         from: Offset,
     },
+    TimestampScan(Box<TimestampScan>),
     Replay(LogId),
     Upload(PartitionKey, SessionId, GapCheck),
     /// Committed batches for the continuous backup.
@@ -126,6 +128,9 @@ impl<S: Storage> Partitions<S> {
             }
             Some(DiskRead::ListOffsets { reply_to, key, params, from }) => {
                 self.continue_timestamp_search(reply_to, key, &params, from, read);
+            }
+            Some(DiskRead::TimestampScan(scan)) => {
+                self.with_replicas(|replicas| replicas.continue_timestamp_scan(scan, Some(read)));
             }
             Some(DiskRead::Replay(log)) => self.handle_replay_read(log, read),
             Some(DiskRead::Upload(key, session, check)) => {

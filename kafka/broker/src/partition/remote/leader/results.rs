@@ -190,10 +190,12 @@ impl<S: Storage> Tiering<'_, S> {
             let tiered_end = resumed.summary.offsets.end;
             if self.adopt_manifest(key, resumed) {
                 marks::reached!("tiering: an empty leader adopted the manifest");
-                tracing::warn!(
-                    "{name}-{index} is empty on its leader, and continues after offset {} from the bucket",
-                    tiered_end - 1
-                );
+                if !self.replicas.table[&key].region.is_restoring() {
+                    tracing::warn!(
+                        "{name}-{index} is empty on its leader, and continues after offset {} from the bucket",
+                        tiered_end - 1
+                    );
+                }
             }
             return Err(Failure::Conflict);
         }

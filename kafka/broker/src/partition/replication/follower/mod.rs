@@ -226,7 +226,9 @@ impl<S: Storage> Partitions<S> {
             // briefly.
             Err(FollowerError::Storage(AppendError::Busy)) => follower.pause(self.now_ms),
             Err(error) => {
-                if follower.back_off(self.settings.cluster().replica_fetch_backoff_ms, self.now_ms) {
+                // A new replica of a tiered partition always begins with this error.
+                let is_expected = matches!(error, FollowerError::Leader(ErrorCode::OffsetMovedToTieredStorage));
+                if follower.back_off(self.settings.cluster().replica_fetch_backoff_ms, self.now_ms) && !is_expected {
                     tracing::warn!("{}-{} cannot catch up with its leader: {error}", partition.name, key.index);
                 }
                 if let FollowerError::Storage(_) = error {

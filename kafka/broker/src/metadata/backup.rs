@@ -125,7 +125,8 @@ impl MetadataImage {
         status.has_restore_point = self.backup_value(TAKEN_MS).is_some();
         status.age_ms = age_ms;
         status.is_stale = BackupSettings::resolve(self.layers()).is_stale(age_ms);
-        status.problem = match (self.backup_value(PROBLEM), conflict) {
+        let problem = self.backup_value(PROBLEM).filter(|problem| !self.is_password_corrected(problem));
+        status.problem = match (problem, conflict) {
             (Some(problem), Some(conflict)) if problem != conflict => Some(format!("{problem}; {conflict}")),
             (problem, conflict) => problem.map(str::to_owned).or(conflict),
         };

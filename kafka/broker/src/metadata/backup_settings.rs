@@ -84,6 +84,11 @@ impl MetadataImage {
         })
     }
 
+    /// Whether `problem` blames the password of a controller that has since registered a correct one.
+    pub(crate) fn is_password_corrected(&self, problem: &str) -> bool {
+        self.backup_nodes().iter().any(|node| !node.has_wrong_password && problem == wrong_password(node.id))
+    }
+
     /// The voters and the running brokers, except for those of older releases.
     fn backup_nodes(&self) -> Vec<Node<'_>> {
         let mut voters = Vec::from_iter(self.quorum().voters().into_iter().map(|(id, _)| id));
@@ -154,7 +159,7 @@ fn describe_difference(nodes: &[Node<'_>], key: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::backup::{RESOURCE, RUNNING};
+    use super::super::backup::{PROBLEM, RESOURCE, RUNNING};
     use super::super::quorum::QuorumState;
     use super::super::record;
     use super::*;
@@ -225,6 +230,19 @@ mod tests {
                 image.apply(&record).unwrap();
             }
             assert_eq!(image.is_backup_enabled(), expected, "{own:?} {other:?} {dynamic:?} {is_running} {level}");
+        }
+    }
+
+    #[test]
+    fn the_status_stops_blaming_a_controller_whose_password_was_corrected() {
+        for is_wrong in [true, false] {
+            let statics = values(&[ON, SECRET]);
+            let names = features(&statics).chain(is_wrong.then(|| WRONG_PASSWORD.to_owned()));
+            let mut image = image(&[ON, SECRET], names, 3);
+            for (key, value) in [(SINCE_MS, "0"), (PROBLEM, &wrong_password(2))] {
+                image.apply(&record::config(ResourceType::Broker, RESOURCE, key, Some(value))).unwrap();
+            }
+            assert_eq!(image.backup_status(0).unwrap().problem, is_wrong.then(|| wrong_password(2)));
         }
     }
 

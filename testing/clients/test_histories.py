@@ -166,4 +166,6 @@ def test_a_request_for_a_restore_point_says_that_a_moved_node_watches_the_bucket
     copy(tmp_path / "node", tmp_path / "moved")
 
     with Watched(settings, data=tmp_path / "moved") as node:
+        assert b"taken its place in the bucket" in ours("cluster", "status", "-b", node.address, code=None).out
         assert "checks that no copy of it uses the bucket" in ours("backup", "-b", node.address, timeout=180).err
+        assert b"taken its place in the bucket" not in ours("cluster", "status", "-b", node.address, code=None).out

@@ -95,6 +95,8 @@ pub struct Report {
     pub tiered_partition_count: usize,
     /// Present once a restore point has been requested. It comes from the metadata too.
     pub point_requests: Option<PointRequests>,
+    /// All brokers have restarted, and the cluster does not know yet whether another one has taken its place in the bucket.
+    pub is_history_unconfirmed: bool,
 }
 
 /// The progress of the requests for a restore point, which are numbered from 1.
@@ -180,6 +182,7 @@ impl Report {
         self.directory = self.directory.take().or(other.directory);
         self.tiered_partition_count = self.tiered_partition_count.max(other.tiered_partition_count);
         self.point_requests = self.point_requests.take().or(other.point_requests);
+        self.is_history_unconfirmed |= other.is_history_unconfirmed;
     }
 
     /// The entry names of a response.
@@ -198,6 +201,7 @@ impl Report {
         lines.extend(self.directory.as_ref().map(|directory| format!("directory {directory}")));
         lines.extend((self.tiered_partition_count > 0).then(|| format!("tiered {}", self.tiered_partition_count)));
         lines.extend(self.point_requests.as_ref().map(PointRequests::encode));
+        lines.extend(self.is_history_unconfirmed.then(|| "history unconfirmed".to_owned()));
         lines.extend(self.partitions.iter().map(PartitionTiers::encode));
         lines
     }
@@ -222,6 +226,7 @@ impl Report {
                 "directory" => report.directory = Some(rest.to_owned()),
                 "tiered" => report.tiered_partition_count = rest.parse().unwrap_or(0),
                 "point-requests" => report.point_requests = PointRequests::decode(rest),
+                "history" => report.is_history_unconfirmed = rest == "unconfirmed",
                 "partition" => report.partitions.extend(PartitionTiers::decode(rest)),
                 _ => {}
             }
@@ -307,6 +312,7 @@ mod tests {
         };
         Report {
             point_requests: Some(PointRequests { requested: 3, served: 2, taken_ms: 9, delay: Some("a b".to_owned()) }),
+            is_history_unconfirmed: true,
             shards: 2,
             directory: Some("a cluster".to_owned()),
             tiered_partition_count: 2,

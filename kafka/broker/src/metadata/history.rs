@@ -61,6 +61,14 @@ impl MetadataImage {
         self.written_token().is_some_and(|written| written.offset > self.broker_epoch(id))
     }
 
+    /// Whether no running broker has shown yet that the cluster is no copy.
+    pub(crate) fn is_history_unconfirmed(&self) -> bool {
+        let active = || self.brokers().into_iter().filter(|id| self.is_active(*id));
+        self.written_token().is_some()
+            && self.history_problem().is_none()
+            && active().map(|id| self.is_broker_confirmed(id)).max() == Some(false)
+    }
+
     /// Why the cluster must neither change its bucket nor rely on it.
     pub(crate) fn history_problem(&self) -> Option<String> {
         let command = "`ringlog restore server.properties --new-history`";

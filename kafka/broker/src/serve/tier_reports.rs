@@ -30,6 +30,7 @@ impl<S: Storage> Broker<S> {
         report.directory = self.image.bucket_directory().map(str::to_owned);
         report.backup = self.image.backup_status(self.now.wall_ms);
         report.point_requests = self.image.point_requests();
+        report.is_history_unconfirmed = self.image.is_history_unconfirmed();
         report
     }
 

@@ -38,7 +38,7 @@ use window::WindowState;
 
 type Context<'a> = crate::region::context::Context<'a, SampleCall>;
 
-/// The longest pause after a failed write.
+/// The longest pause after a failed or denied write.
 const RETRY_MS_MAX: u64 = 5_000;
 /// The pause before the metadata is checked again, if it does not allow a write yet.
 const RECHECK_MS: u64 = 200;
@@ -236,6 +236,8 @@ impl RestorePoints {
                 // Beginning again would put an empty head in the place of a missing one, and hide the loss of the records.
                 term.running.take_if(|_| denial != Denial::Missing);
                 term.running.iter_mut().for_each(|running| (running.written, running.next) = (None, None));
+                // An operator who has removed the cause, as by releasing a claim, need not wait for a whole interval.
+                term.due_ms = term.due_ms.min(cx.now.mono_ms + RETRY_MS_MAX);
                 handle_denial(cx, &denial);
             }
             Err(failure) => {
@@ -492,11 +494,7 @@ fn delay_requests(cx: &mut Context<'_>, delay: &str) {
 
 /// Whether a request waits because no broker has shown yet that the cluster is no copy.
 fn is_watching_bucket(image: &MetadataImage) -> bool {
-    image.pending_point_request().is_some()
-        && image.written_token().is_some()
-        && image.history_problem().is_none()
-        && image.brokers().into_iter().filter(|id| image.is_active(*id)).map(|id| image.is_broker_confirmed(id)).max()
-            == Some(false)
+    image.pending_point_request().is_some() && image.is_history_unconfirmed()
 }
 
 /// Whether the last restore point is not in the committed metadata yet. The next one waits for that: on slow disks, their records

@@ -198,6 +198,7 @@ fn tiers_text() {
         directory: Some("east".to_owned()),
         tiered_partition_count: 6,
         point_requests: Some(PointRequests { requested: 3, served: 2, taken_ms: 9, delay: Some("e f".to_owned()) }),
+        is_history_unconfirmed: false,
     };
     let text = [
         "shards 2",

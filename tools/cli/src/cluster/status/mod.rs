@@ -19,6 +19,9 @@ use client::admin::{balancing, health, json, tiers};
 /// The most partitions that are listed without `--all`.
 const SHOWN_MAX: usize = 20;
 
+const HISTORY_UNCONFIRMED: &str = "all brokers have restarted, and the cluster still checks that no copy or restored cluster has \
+                                   taken its place in the bucket. That takes up to 40 s";
+
 /// `ringlog cluster status`.
 #[derive(Clone, Debug, Args)]
 #[command(
@@ -101,6 +104,10 @@ fn print_nodes(status: &Status, io: &mut Io<'_>) -> Outcome {
     status.problems().iter().try_for_each(|problem| writeln!(io.out, "{problem}"))?;
     if let Some(backup) = status.backup().filter(|backup| !tiers::is_backup_failing(backup)) {
         writeln!(io.out, "{}", tiers::describe_backup(backup))?;
+    }
+    // Every restart of a whole cluster passes through this state, so it is not unhealthy.
+    if status.tiers.values().any(|report| report.is_history_unconfirmed) {
+        writeln!(io.out, "{HISTORY_UNCONFIRMED}")?;
     }
 
     // They stay in the bucket for as long as the topic is tiered, so they do not make the cluster unhealthy.

@@ -164,7 +164,9 @@ pub fn start_with(args: &StartArgs, plugins: &[&dyn Plugin]) -> Result<(), Start
     let sizing = settings::Sizing { shards: shard_count, budget };
     let mut settings = settings::for_shards(sizing, &config, &for_shards, &identity, &choice, &dirs, &sockets)?;
     let environment = Environment::of_start(args);
-    Arc::make_mut(&mut settings.broker).security.first_users.extend(environment.initial_users(&config));
+    let security = &mut Arc::make_mut(&mut settings.broker).security;
+    security.first_users.extend(environment.initial_users(&config));
+    security.has_rejected_store = reloader.as_ref().map(|it| it.has_rejected_store()).unwrap_or_default();
     settings.live.zookeeper.clone_from(&zookeeper);
     settings.live.renewal = reloader;
     settings.pushes.clone_from(&monitoring.pushes);

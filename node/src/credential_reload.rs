@@ -14,7 +14,9 @@ use security::sasl::server::Check;
 use security::tls::Stores;
 use security::tls::config::{Acceptor, Connector};
 use security::{Keys, SettingError};
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
@@ -41,6 +43,10 @@ struct Watched {
     providers: Values,
     /// Each TLS listener, with the version of its stores that was last loaded.
     listeners: Vec<(ListenerTls, Option<StoreVersion>)>,
+    /// The listeners that could not load that version.
+    rejecting: BTreeSet<String>,
+    /// Tells the shards whether there are any.
+    has_rejected_store: Arc<AtomicBool>,
     warn_at: Instant,
 }
 
@@ -75,6 +81,8 @@ impl CredentialReloader {
             dynamic: Values::new(),
             providers: Values::new(),
             listeners,
+            rejecting: BTreeSet::new(),
+            has_rejected_store: Arc::default(),
             warn_at: Instant::now(),
         };
         let reloader = Arc::new(CredentialReloader(Mutex::new(watched)));
@@ -134,6 +142,11 @@ impl CredentialReloader {
             ));
         }
         Ok(())
+    }
+
+    /// The flag that is set while a listener keeps an old store.
+    pub(crate) fn has_rejected_store(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.watched().has_rejected_store)
     }
 
     /// The stores that a listener uses now.
@@ -218,7 +231,9 @@ impl Watched {
             let has_changed = loaded.as_ref() != Some(&now);
             if has_changed {
                 *loaded = Some(now);
+                self.rejecting.remove(&name);
                 if let Err(why) = Stores::of(keys).and_then(|stores| reload(listener, keys, stores)) {
+                    self.rejecting.insert(name.clone());
                     tracing::error!(target: LOGGER, "{name} keeps its old certificate: {why}");
                     unresolved.iter().for_each(|why| tracing::error!(target: LOGGER, "{why}"));
                     // A bad keystore must not delay the removal of a CA from the truststore.
@@ -241,6 +256,7 @@ impl Watched {
                 tracing::warn!(target: LOGGER, "the certificate of {name} {when}; a new one in its file is loaded without a restart");
             }
         }
+        self.has_rejected_store.store(!self.rejecting.is_empty(), Ordering::Relaxed);
     }
 }
 

@@ -266,6 +266,7 @@ def test_renewed_certificates_count_without_a_restart(secured):
             issue(secured.home, "broker", subject, hosts)
             wait_for(lambda why=why: why in secured.said())
             assert serial() == first
+        wait_for(lambda: b"has rejected a new keystore" in secured.admin("cluster", "status", code=None).out)
         # As `openssl req -x509 -CA` makes it by default, of an authority that is added and taken out while the key store is refused.
         trusted, guest = (secured.home / "ca.pem").read_text(), issue(secured.home, "guest", "/O=Org/CN=Alice", authority="guests", is_authority=True)
         for text, comes_in in [(trusted + (secured.home / "guests.pem").read_text(), True), (trusted, False)]:
@@ -273,6 +274,7 @@ def test_renewed_certificates_count_without_a_restart(secured):
             wait_for(lambda wanted=comes_in: wanted == (secured.ours(secured.way("NEW", certificate=str(guest)), "topics", "list", code=None).code == 0))
         issue(secured.home, "broker", "/CN=broker")
         second = wait_for(lambda: (now := serial()) != first and now)
+        wait_for(lambda: b"has rejected" not in secured.admin("cluster", "status", code=None).out)
         for wrong, why in [(issue(secured.home, "wrong", "/CN=other"), "it is for CN=other"), (secured.home / "none.pem", "No such file")]:
             refused = secured.admin("kafka-configs", "--alter", "--broker", 1, "--add-config", f"listener.name.new.ssl.keystore.location={wrong}", code=1)
             assert why in refused.err and wrong.name.encode() not in secured.admin("kafka-configs", "--describe", "--broker", 1).out

@@ -52,6 +52,8 @@ pub enum Sickness {
     DirectoryGone = 32768,
     /// The cluster is being restored from a backup, or the operator has not confirmed the result. All nodes report this.
     RestoreUnfinished = 65536,
+    /// A listener's keystore or truststore was replaced with one that it cannot use.
+    CertificateRejected = 131_072,
 }
 
 impl Sickness {
@@ -66,7 +68,7 @@ impl Sickness {
         Self::DiskSlow,
     ];
 
-    const WITHOUT_BIT: [Sickness; 7] = [
+    const WITHOUT_BIT: [Sickness; 8] = [
         Self::DirectoryGone,
         Self::ClockSkew,
         Self::ClockUnconfirmed,
@@ -74,6 +76,7 @@ impl Sickness {
         Self::RecoveryUnfinished,
         Self::MemoryLimit,
         Self::RestoreUnfinished,
+        Self::CertificateRejected,
     ];
 
     /// The features that name the causes that hold and have no bit.
@@ -123,6 +126,7 @@ impl Sickness {
             Self::MemoryLimit => "memory_limit",
             Self::BucketFailing => "bucket_failing",
             Self::DirectoryGone => "directory_gone",
+            Self::CertificateRejected => "certificate_rejected",
         }
     }
 
@@ -155,6 +159,10 @@ impl Sickness {
             }
             Self::DirectoryGone => {
                 "a log directory was unmounted, moved or deleted: stop the node, put it back, and start it"
+            }
+            Self::CertificateRejected => {
+                "it has rejected a new keystore or truststore, and keeps the old one (the node's log says why): correct the \
+                 file before the next restart"
             }
             Self::BucketFailing => "its tiered storage is failing",
             Self::ClockUnconfirmed => {

@@ -11,6 +11,7 @@ use security::sasl::scram::{Credential, Salted};
 use security::{ListenerSecurity, Protocol, Secret};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// `delegation.token.*`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +43,9 @@ pub struct SecuritySettings {
     /// The threads for GSSAPI, if a listener or one of the logins uses it.
     #[doc(hidden)]
     pub kerberos: Option<Arc<Workers>>,
+    /// Set while a listener keeps an old keystore or truststore, because it cannot use the new one.
+    #[doc(hidden)]
+    pub has_rejected_store: Arc<AtomicBool>,
     /// The users from `format --add-scram`. They are written to the metadata if it has no user.
     pub first_users: Vec<(String, Salted)>,
     /// The SCRAM credentials that Kafka's `format` left for an empty log, by user and mechanism.
@@ -86,6 +90,7 @@ impl SecuritySettings {
             node_user: None,
             region_login: None,
             kerberos: None,
+            has_rejected_store: Arc::default(),
             first_users: Vec::new(),
             kafkas_first_users: BTreeMap::new(),
             door: Arc::default(),

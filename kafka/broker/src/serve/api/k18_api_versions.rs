@@ -27,6 +27,7 @@ use protocol::messages::keys::{CONTROLLER_VERSIONS, TELEMETRY_VERSIONS, VERSIONS
 use protocol::sickness::{self, Sickness};
 use protocol::{ApiVersionRow, ErrorCode, cluster_probe};
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 /// A feature's supported range of levels, and its finalized level.
 #[derive(Clone, Copy)]
@@ -80,6 +81,7 @@ fn add_node_status<S: Storage>(
         broker.connections.by_id.get(&request.origin.conn).is_some_and(|conn| conn.is_authenticated(broker.now));
     let has_fault = |cause: Sickness| match cause {
         Sickness::MemoryLimit => broker.is_at_memory_limit(),
+        Sickness::CertificateRejected => broker.settings.security.has_rejected_store.load(Ordering::Relaxed),
         _ => broker.cluster.faults.has(&broker.image, cause),
     };
 

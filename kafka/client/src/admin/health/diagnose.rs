@@ -216,7 +216,12 @@ impl ClusterSnapshot {
             }
             _ => format!("{up} of {all} voters can be reached, so they are electing or cannot reach each other"),
         };
-        format!("no controller answers: {why}. Topics, leaders and in-sync replicas cannot change")
+        let advice = if all > 0 && up <= all / 2 {
+            ". Start the other voters or, if their disks are lost, see `ringlog cluster recover --help`"
+        } else {
+            ""
+        };
+        format!("no controller answers: {why}. Topics, leaders and in-sync replicas cannot change{advice}")
     }
 
     /// The unhealthy partitions, the worst first. Of equally bad ones, those of internal topics come last.
@@ -289,6 +294,7 @@ impl ClusterSnapshot {
                     | Sickness::ClockUnconfirmed
                     | Sickness::MemoryLimit
                     | Sickness::BucketFailing
+                    | Sickness::CertificateRejected
             )
         };
         if let Some(cause) = node.and_then(|node| self.causes(node).into_iter().find(affects_all)) {
@@ -401,6 +407,7 @@ mod tests {
         healthy.nodes.get_mut(&1).unwrap().has_other_disk = true;
         assert!(healthy.problems()[0].starts_with("node 1 is silent: it runs with another directory.id"));
         assert_eq!(snapshot(&[3], None, &[]).problems(), ["node 3 is down: refused"]);
+        assert!(snapshot(&[2, 3], None, &[]).problems()[0].contains("ringlog cluster recover"));
         assert!(
             snapshot(&[2, 3], None, &[]).problems()[0].contains("1 of 3 voters can be reached, and a majority is 2")
         );

@@ -59,6 +59,16 @@ def test_a_stop_without_the_bucket_ends_and_says_what_the_backup_lacks(directory
         assert "may lack records: orders-0 from offset 3 to 4" in broker.said()
 
 
+def test_a_deletion_without_the_bucket_warns_its_user(directory_bucket):
+    with tiered.single_node(directory_bucket, BACKUP) as broker:
+        create(broker.address, ["first", "second"])
+        ours("backup", "-b", broker.address)
+        assert "backup" not in ours("topics", "delete", "first", "-b", broker.address).err
+        with directory_bucket.outage():
+            produce(broker.address, "second", [b"a"] * 2)
+            assert "the backup may lack the last records" in ours("topics", "delete", "second", "-b", broker.address).err
+
+
 def test_a_shorter_interval_does_not_wait_for_the_longer_one(directory_bucket):
     with tiered.single_node(directory_bucket, BACKUP) as broker:
         create(broker.address, ["orders"])

@@ -91,6 +91,16 @@ impl BackupArgs {
     }
 }
 
+/// Why the last request for a restore point has not been served, if a broker knows of a cause. Deleting a topic makes such a
+/// request. Any error counts as no cause, since the user may lack the permission, or the broker may be Kafka.
+pub(crate) fn unserved_request(client: &mut Client) -> Option<String> {
+    let broker = client.metadata(Topics::None).ok()?.brokers.first()?.id;
+    let Report { point_requests, backup, outage, .. } =
+        tiers::report(client, broker, Scope::Totals, REPORT_TIMEOUT).ok()?;
+    let (requests, backup) = (point_requests.filter(|it| it.served < it.requested)?, backup?);
+    requests.delay.or(backup.problem).or(outage.map(|outage| outage.cause)).map(escaped)
+}
+
 impl Request {
     /// Reads one broker's report, and sends the request unless it has been accepted. Returns the report if it is
     /// served.

@@ -260,6 +260,11 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, io: &mut Io<'_
             Err(error) => failures.push(Failure::from(error)),
         }
     }
+    if deleted > 0
+        && let Some(cause) = crate::backup::unserved_request(client)
+    {
+        io.notice(format!("the backup may lack the last records of what was deleted: {cause}"));
+    }
     if deleted > 0 && io.watched {
         io.notice("disk space is freed in a minute (the broker's file.delete.delay.ms)");
     }

@@ -350,7 +350,7 @@ def test_clients_wait_for_an_interrupted_restore_which_then_continues(tmp_path, 
 
         ours(*quota, "--delete-config", "producer_byte_rate")
         assert "has begun to restore topic t" in restore("-b", new.address, "--exclude", "t", code=1)
-        restore("-b", new.address)
+        assert "what an interrupted run had copied" in ours("restore", restore.file, "-b", new.address, timeout=180).err
         assert wait_for(lambda: consumer.poll(1), seconds=60).offset() == 50
         consumer.close()
         assert new.read("t")[0] == [tiered.value(number) for number in range(60)]

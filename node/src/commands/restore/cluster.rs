@@ -38,6 +38,8 @@ use protocol::ErrorCode;
 use protocol::batch::patch;
 use protocol::btree::CollectBTree;
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
 use tiering::backup::{Backup, Head, Topic};
 
@@ -105,9 +107,10 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     let logs = Vec::from_iter(contents.user_logs().filter(|log| log.offsets.end > 0));
     let connect = || Ok((Target::connect(&settings)?, source.connect()?));
     let (starts, what) = (Vec::from_iter(logs.iter().map(|log| (*log, 0))), "copying partitions");
+    let is_resumed = AtomicBool::new(false);
     let size_bytes =
         passes::run((source, &contents), (progress_mode, what), &starts, connect, |(target, bucket), pass, phase| {
-            copy(target, source, bucket, pass, new_id, phase)
+            copy(target, source, bucket, pass, new_id, phase, &is_resumed)
         })?;
 
     let connect = || Target::connect(&settings);
@@ -136,6 +139,9 @@ pub(super) fn run(args: &RestoreArgs, source: &Source, io: &mut Io<'_>) -> Outco
     }
 
     report::print_restored(&backup, &contents, &cut, &directories, size_bytes, io)?;
+    if is_resumed.into_inner() {
+        io.notice("the size does not include what an interrupted run had copied");
+    }
     if args.drill {
         writeln!(io.out, "This was a drill: the backup is unchanged, and this cluster does not depend on its bucket.")?;
     } else if !has_backup {
@@ -285,12 +291,17 @@ fn copy(
     pass: &Pass<'_>,
     new_id: &str,
     phase: &Phase,
+    is_resumed: &AtomicBool,
 ) -> Result<i64, Failure> {
     let log = pass.log;
+    let mut first_offset = pass.is_first.then_some(0);
     if pass.is_first && log.is_tiered() {
-        target.await_adoption(&log.partition, log.manifest_in(source, bucket, new_id)?.offsets.end)?;
+        let tiered_end = log.manifest_in(source, bucket, new_id)?.offsets.end;
+        target.await_adoption(&log.partition, tiered_end)?;
+        first_offset = Some(tiered_end);
     }
     let end = target.append_all(&log.partition, |_, position| {
+        is_resumed.fetch_or(first_offset.take().is_some_and(|first| position.end > first), Relaxed);
         let batches = pass.read(source, bucket, position.end)?;
         phase.add_bytes(batches.len());
         if batches.is_empty() && pass.is_last() && position.end < log.offsets.end {

@@ -64,9 +64,9 @@ impl<'a> BatchView<'a> {
         super::check::each_timestamp(self, limits, visit)
     }
 
-    /// The largest record timestamp, in milliseconds. It comes from the header, unless the header's is earlier than the
-    /// first record's: some producers leave it unset, and release 0.1 stored it unchanged. In that case the records are
-    /// scanned.
+    /// The largest record timestamp, in milliseconds. It comes from the header, unless that is below the base timestamp:
+    /// some producers leave it unset, and release 0.1 stored it unchanged. In that case the records are scanned. The
+    /// base timestamp itself does not count, because compaction may have removed its record.
     #[must_use]
     pub fn largest_timestamp(&self) -> i64 {
         let BatchHeader { base_timestamp, max_timestamp, record_count, .. } = self.header;
@@ -77,7 +77,7 @@ impl<'a> BatchView<'a> {
         if !is_unset {
             return max_timestamp;
         }
-        let mut largest = base_timestamp;
+        let mut largest = max_timestamp;
         let read = self.each_timestamp(&Limits::default(), |_, timestamp| largest = largest.max(timestamp));
         if read.is_ok() { largest } else { base_timestamp }
     }

@@ -99,6 +99,18 @@ fn snappy_in_one_block_of_any_size() {
     assert_eq!(read(&batch).len(), 1_000);
 }
 
+#[test]
+fn the_base_timestamp_of_a_compacted_batch_is_not_its_largest() {
+    let mut builder = BatchBuilder::new();
+    builder.append(FIRST_MS, None, None, &[]);
+    let mut batch = builder.build();
+    // As if a first record that was 1 ms newer had been removed: the delta becomes -1, in zigzag encoding.
+    batch[layout::BASE_TIMESTAMP..][..8].copy_from_slice(&(FIRST_MS + 1).to_be_bytes());
+    batch[layout::HEADER_LEN + 2] = 1;
+    set_max_timestamp(&mut batch, FIRST_MS);
+    assert_eq!(BatchView::parse(&batch).unwrap().0.largest_timestamp(), FIRST_MS);
+}
+
 /// Some producers leave the maximum timestamp unset, or set it wrongly.
 #[test]
 fn the_records_know_their_largest_timestamp() {

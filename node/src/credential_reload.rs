@@ -229,21 +229,24 @@ impl Watched {
             let now =
                 (values.clone().into_iter().filter(|(name, _)| is_of_stores(name)).collect(), Stores::FILES.map(file));
             let has_changed = loaded.as_ref() != Some(&now);
-            if has_changed {
+            // The same file may be accepted later, as when its certificate was not valid yet.
+            if self.rejecting.remove(&name) || has_changed {
                 *loaded = Some(now);
-                self.rejecting.remove(&name);
                 if let Err(why) = Stores::of(keys).and_then(|stores| reload(listener, keys, stores)) {
                     self.rejecting.insert(name.clone());
-                    tracing::error!(target: LOGGER, "{name} keeps its old certificate: {why}");
-                    unresolved.iter().for_each(|why| tracing::error!(target: LOGGER, "{why}"));
+                    let mut errors = vec![format!("{name} keeps its old certificate: {why}")];
+                    errors.extend(unresolved.iter().map(ToString::to_string));
                     // A bad keystore must not delay the removal of a CA from the truststore.
                     let of_trust = truststore_keys(&values);
                     if let Ok(Stores { trusted, .. }) = Stores::of(Keys::of_listener(&of_trust, &name)) {
                         let stores = Stores { trusted, identity: listener.stores.identity.clone() };
-                        reload(listener, keys, stores).unwrap_or_else(
-                            |why| tracing::error!(target: LOGGER, "{name} keeps its truststore: {why}"),
+                        errors.extend(
+                            reload(listener, keys, stores)
+                                .err()
+                                .map(|why| format!("{name} keeps its truststore: {why}")),
                         );
                     }
+                    errors.iter().filter(|_| has_changed).for_each(|error| tracing::error!(target: LOGGER, "{error}"));
                 }
             }
             if let Some(own) = listener

@@ -217,6 +217,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within two weeks."
           action: "Replace the key store file. No restart is needed."
+      - alert: RinglogCertificateRejected
+        expr: ringlog_certificate_rejected == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its new keystore or truststore, and keeps the old one."
+          action: "Its log says why. Correct the file before the next restart, which may fail with it."
       - alert: RinglogFailedLogins
         expr: sum by (instance) (rate(ringlog_failed_authentications_total[5m])) > 1
         for: 10m

@@ -25,8 +25,9 @@ from aiokafka.abc import AbstractTokenProvider
 from clusters import Cluster, Node, over_quic
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from ours import Running, command, ours, serving, wait_for
-from secured import PASSWORD, Provider, Secured, issue, jaas
+from secured import PASSWORD, Provider, Secured, issue, jaas, run
 from test_rights import batch
+from watched import Watched, series
 
 pytestmark = pytest.mark.ours
 
@@ -267,6 +268,7 @@ def test_renewed_certificates_count_without_a_restart(secured):
             wait_for(lambda why=why: why in secured.said())
             assert serial() == first
         wait_for(lambda: b"has rejected a new keystore" in secured.admin("cluster", "status", code=None).out)
+        assert "may not start again" in secured.admin("cluster", "safe-to-stop", 1, code=None).err
         # As `openssl req -x509 -CA` makes it by default, of an authority that is added and taken out while the key store is refused.
         trusted, guest = (secured.home / "ca.pem").read_text(), issue(secured.home, "guest", "/O=Org/CN=Alice", authority="guests", is_authority=True)
         for text, comes_in in [(trusted + (secured.home / "guests.pem").read_text(), True), (trusted, False)]:
@@ -294,6 +296,25 @@ def test_renewed_certificates_count_without_a_restart(secured):
         sock.settimeout(30)
         sock.do_handshake()
         assert sock.getpeercert()["serialNumber"] == third, "the first client after a start is shown what was set at run time"
+
+
+@pytest.mark.full
+def test_a_certificate_that_arrives_early_is_loaded_once_it_is_valid(tmp_path):
+    port, store = servers.free_port(), issue(tmp_path, "broker", "/CN=broker")
+    listeners = f"PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{servers.free_port()}"
+    with Watched({"listeners": listeners, "ssl.keystore.type": "PEM", "ssl.keystore.location": store}, port) as broker:
+        (tmp_path / "index").touch()
+        (tmp_path / "ca.cnf").write_text("[ca]\ndefault_ca=ca\ndatabase=index\nnew_certs_dir=.\ndefault_md=sha256\nrand_serial=yes\n"
+                                         "copy_extensions=copy\npolicy=names\n[names]\ncommonName=supplied\n")
+        run(tmp_path, "openssl req -new -key broker.pem -subj /CN=broker -addext subjectAltName=IP:127.0.0.1 -out early.csr")
+        run(tmp_path, "openssl pkey -in broker.pem -out early.key")
+        start = time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + 15))
+        run(tmp_path, f"openssl ca -batch -notext -config ca.cnf -cert ca.pem -keyfile ca.key -in early.csr -out early.crt -startdate {start} -days 90")
+        store.write_text((tmp_path / "early.key").read_text() + (tmp_path / "early.crt").read_text())
+
+        for is_rejected in (1, 0):
+            wait_for(lambda wanted=is_rejected: series(broker.scrape(), "ringlog_certificate_rejected") == [wanted])
+        assert "SSL has new certificates" in broker.said()
 
 
 def test_no_session_is_resumed_where_certificates_count(secured):

@@ -192,6 +192,8 @@ pub(super) fn native(readings: &Readings, running: &Running, certificates: &[(St
         "Seconds until the listener's certificate expires, rounded to whole days.",
     );
     certificates.iter().for_each(|(listener, days)| _ = out.series(&[("listener", listener)], days * 86_400));
+    out.family("ringlog_certificate_rejected", Gauge, "1 while a listener cannot use its new keystore or truststore.");
+    out.series(&[], u8::from(readings.has_rejected_store()));
 }
 
 pub(super) fn of_jmx(readings: &Readings, out: &mut Exposition<'_>) {

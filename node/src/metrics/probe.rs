@@ -168,6 +168,11 @@ impl Readings {
         self.image().topics().flat_map(|topic| &topic.partitions).any(|it| it.leader < 0 && it.replicas.contains(own))
     }
 
+    /// See [`Sickness::CertificateRejected`].
+    pub(super) fn has_rejected_store(&self) -> bool {
+        self.image().settings().security.has_rejected_store.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Each cause of an unhealthy node: its label, whether it applies, and its description.
     pub(super) fn health_causes(&self) -> [(&'static str, bool, &'static str); 5] {
         let health = self.image().health();

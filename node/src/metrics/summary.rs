@@ -5,6 +5,7 @@ use super::probe::Readings;
 use broker::counters::BOUNDS_US;
 use console::{LogDirSummary, ShardSummary, Subject, Summary};
 use protocol::ApiKey;
+use protocol::sickness::Sickness;
 
 /// A disk is low on space below this percentage, unless that is still [`ENOUGH_FREE_BYTES`]. `RinglogDiskNearlyFull` in
 /// `packaging/monitoring/alerts.yml` has the same rule.
@@ -113,6 +114,9 @@ fn node_problems(
     for (listener, days) in certificates.iter().filter(|(_, days)| *days < 14) {
         let text = format!("the certificate of {listener} has {} days left", days.max(&0));
         problems.push(((*days < 0, text), Subject::Settings("ssl.keystore")));
+    }
+    if readings.has_rejected_store() {
+        problems.push(((false, format!("this node: {}", Sickness::CertificateRejected.description())), Subject::Log));
     }
     let connections: usize = readings.shards.iter().map(|it| it.connections).sum();
     if connections > running.connections_max / 10 * 9 {

@@ -12,6 +12,7 @@ use crate::progress::Progress;
 use clap::Args;
 use client::admin::balancing;
 use client::admin::health::{self, Risk};
+use protocol::sickness::Sickness;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -62,7 +63,7 @@ impl SafeToStopArgs {
     fn risks(&self, io: &mut Io<'_>) -> Result<Vec<Risk>, Failure> {
         let mut client = self.cluster.connect(io)?;
         let (start, progress) = (Instant::now(), Progress::begin(progress_mode(io), "checking the cluster"));
-        let mut has_warned = false;
+        let (mut has_warned, mut has_named_store) = (false, false);
         loop {
             let is_last = start.elapsed() >= self.wait;
             let described =
@@ -74,6 +75,12 @@ impl SafeToStopArgs {
                     // Only the controller knows all nodes.
                     if snapshot.quorum.is_some() {
                         require_node(&snapshot, self.node)?;
+                    }
+                    let causes = snapshot.nodes.get(&self.node).map_or(&[][..], |node| &node.sickness);
+                    if causes.contains(&Sickness::CertificateRejected) && !std::mem::replace(&mut has_named_store, true)
+                    {
+                        let cause = Sickness::CertificateRejected.description();
+                        io.notice(format!("node {} may not start again: {cause}", self.node));
                     }
                     risks.extend(snapshot.risks_of_stopping(self.node));
                     risks.retain(|risk| !(self.ignore_unreplicated && matches!(risk, Risk::Unreplicated { .. })));

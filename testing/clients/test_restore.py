@@ -482,6 +482,8 @@ def test_a_running_cluster_uploads_and_backs_up_again_once_its_claim_is_released
                 tiered.write(old.client, "history", range(end - 25, end))
                 assert old.write("plain", [b"%d" % end]) == []
                 wait_for(lambda: b"--release-claim" in status_of(old).out)
+                old.create("unsaved", 1, 1)
+                assert "the backup may lack the last records" in ours("topics", "delete", "unsaved", "-b", old.address).err
                 await_backup(restore, "--from", new.id)
                 assert "still runs" in restore("--release-claim", "--from", old.id, code=1)
 

@@ -91,14 +91,15 @@ impl BackupArgs {
     }
 }
 
-/// Why the last request for a restore point has not been served, if a broker knows of a cause. Deleting a topic makes such a
-/// request. Any error counts as no cause, since the user may lack the permission, or the broker may be Kafka.
-pub(crate) fn unserved_request(client: &mut Client) -> Option<String> {
+/// Why the backup has no restore point from after `start`, if a broker knows of a cause. Any error counts as no cause, since the
+/// user may lack the permission, or the broker may be Kafka.
+pub(crate) fn why_no_point_since(client: &mut Client, start: Instant) -> Option<String> {
     let broker = client.metadata(Topics::None).ok()?.brokers.first()?.id;
     let Report { point_requests, backup, outage, .. } =
         tiers::report(client, broker, Scope::Totals, REPORT_TIMEOUT).ok()?;
-    let (requests, backup) = (point_requests.filter(|it| it.served < it.requested)?, backup?);
-    requests.delay.or(backup.problem).or(outage.map(|outage| outage.cause)).map(escaped)
+    let backup = backup.filter(|it| !it.has_restore_point || u128::from(it.age_ms) > start.elapsed().as_millis())?;
+    let outage = outage.map(|outage| format!("broker {broker} cannot use the bucket: {}", outage.cause));
+    outage.or(backup.problem).or_else(|| point_requests?.delay).map(escaped)
 }
 
 impl Request {

@@ -14,6 +14,7 @@ use client::admin::topics::{IfMissing, creation_failure, delete_existing, no_suc
 use client::text::{escaped, joined};
 use protocol::ErrorCode;
 use serde_json::{Value, json};
+use std::time::Instant;
 
 /// `ringlog topics`.
 #[derive(Clone, Debug, Args)]
@@ -250,7 +251,7 @@ fn add_partitions(client: &mut Client, topic: &str, total: i32, io: &mut Io<'_>)
 
 fn delete(client: &mut Client, names: &[String], if_exists: bool, io: &mut Io<'_>) -> Outcome {
     let if_missing = if if_exists { IfMissing::Skip } else { IfMissing::Fail };
-    let (mut failures, mut deleted) = (Vec::new(), 0);
+    let (mut failures, mut deleted, start) = (Vec::new(), 0, Instant::now());
     for (name, result) in delete_existing(client, names, if_missing)? {
         match result {
             Ok(()) => {
@@ -261,7 +262,7 @@ fn delete(client: &mut Client, names: &[String], if_exists: bool, io: &mut Io<'_
         }
     }
     if deleted > 0
-        && let Some(cause) = crate::backup::unserved_request(client)
+        && let Some(cause) = crate::backup::why_no_point_since(client, start)
     {
         io.notice(format!("the backup may lack the last records of what was deleted: {cause}"));
     }

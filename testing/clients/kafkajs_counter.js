@@ -7,9 +7,15 @@ const retry = { retries: 1000, maxRetryTime: 1000 }
 const [servers, ...specs] = process.argv.slice(2)
 let ends = false
 
+// KafkaJS's consumer begins one aborted transaction per record (filterAbortedMessages.js), so it returns aborted records if a fetch
+// starts within two of them. So transactions do not overlap.
+let lastTransaction = Promise.resolve()
+const inTurn = (work) => (lastTransaction = lastTransaction.then(work))
+
 async function produce(kafka, name, topic, isTransactional) {
   const transactions = isTransactional && { transactionalId: name, transactionTimeout: 300000 }
-  const producer = kafka.producer({ idempotent: true, maxInFlightRequests: 1, retry, ...transactions })
+  const options = { idempotent: true, maxInFlightRequests: 1, retry, ...transactions }
+  let producer = kafka.producer(options)
   await producer.connect()
 
   // One partition per request: after an error, KafkaJS also resets the sequences of the partitions that succeeded.
@@ -18,19 +24,44 @@ async function produce(kafka, name, topic, isTransactional) {
       await sender.send({ topic, messages: [{ partition, key: `${name}-${n % 5}`, value: `${name} ${n}${PADDING}` }] })
     }
   }
+
+  // KafkaJS does not retry the requests that end a transaction, and its producer is unusable after one has failed, as when the
+  // coordinator is killed. So an application starts a new producer, and reads the outcome from an offset in the transaction.
   async function transact(n, end) {
     const transaction = await producer.transaction()
     await send(transaction, n)
-    await transaction[end]()
+    try {
+      const partitions = [{ partition: 0, offset: `${n + 1}` }]
+      await transaction.sendOffsets({ consumerGroupId: name, topics: [{ topic, partitions }] })
+      await transaction[end]()
+    } catch (error) {
+      if (!error.retriable) throw error
+      console.error(`recovering ${name}: ${error.message}`)
+      if ((await recover()) <= n && end === 'commit') await transact(n, end)
+    }
+  }
+  // Returns the number of committed transactions. The first transaction of a producer waits until its predecessor's has ended.
+  async function recover() {
+    await producer.disconnect()
+    producer = kafka.producer(options)
+    const admin = kafka.admin()
+    try {
+      await Promise.all([producer.connect(), admin.connect()])
+      await (await producer.transaction()).abort()
+      const [{ partitions }] = await admin.fetchOffsets({ groupId: name, topics: [topic] })
+      return Math.max(Number(partitions.find(({ partition }) => partition === 0).offset), 0)
+    } catch (error) {
+      if (!error.retriable) throw error
+      return await sleep(200).then(recover)
+    } finally {
+      await admin.disconnect()
+    }
   }
 
-  // KafkaJS's consumer begins one aborted transaction per record (filterAbortedMessages.js), so it returns aborted records
-  // if a fetch starts within two of them. Only one producer aborts.
-  const aborts = isTransactional && name.endsWith('zoned')
   let n = 0
   for (; !ends; n++) {
-    if (aborts && n % 3 === 0) await transact(-1, 'abort')
-    await (isTransactional ? transact(n, 'commit') : send(producer, n))
+    if (isTransactional && n % 3 === 0) await inTurn(() => transact(-1, 'abort'))
+    await (isTransactional ? inTurn(() => transact(n, 'commit')) : send(producer, n))
     console.log(`written ${name} ${n}`)
     await sleep(100)
   }

@@ -56,6 +56,7 @@ const FULL: &[&[&str]] = &[
     &["--nodes", "--regions", "--seeds", "50"],
     &["--tiered", "--seeds", "25"],
     &["--nodes", "--tiered", "--seeds", "50"],
+    &["--nodes", "--zones", "--seeds", "100"],
 ];
 
 /// Too long for the quick tier.

@@ -135,7 +135,8 @@ def test_usage_errors_name_the_option(broker, topic_name):
 
 def shape(lines):
     """Output without its measurements; the number of decimal places stays."""
-    number = r"(?<![\d.])\d+(\.\d+)?(?![\d.]*th)"
+    # Kafka's fetch time is negative if a rebalance has outlasted the interval.
+    number = r"(?:(?<= )-)?(?<![\d.])\d+(\.\d+)?(?![\d.]*th)"
     return [re.sub(number, lambda found: "#" + re.sub(r"\d", "#", found[1] or ""), re.sub(r"\t[\d.E-]+$", "\t0", text)) for text in lines]
 
 

@@ -302,7 +302,8 @@ def test_renewed_certificates_count_without_a_restart(secured):
 def test_a_certificate_that_arrives_early_is_loaded_once_it_is_valid(tmp_path):
     port, store = servers.free_port(), issue(tmp_path, "broker", "/CN=broker")
     listeners = f"PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{servers.free_port()}"
-    with Watched({"listeners": listeners, "ssl.keystore.type": "PEM", "ssl.keystore.location": store}, port) as broker:
+    settings = {"listeners": listeners, "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT"}
+    with Watched(settings | {"ssl.keystore.type": "PEM", "ssl.keystore.location": store}, port) as broker:
         (tmp_path / "index").touch()
         (tmp_path / "ca.cnf").write_text("[ca]\ndefault_ca=ca\ndatabase=index\nnew_certs_dir=.\ndefault_md=sha256\nrand_serial=yes\n"
                                          "copy_extensions=copy\npolicy=names\n[names]\ncommonName=supplied\n")

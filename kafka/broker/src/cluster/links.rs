@@ -385,8 +385,8 @@ impl<P, C: Chunk> Links<P, C> {
             self.record_handshake(id, now_ms);
         } else if let Some(login) = link.login.as_mut().filter(|_| link.sent.is_empty()) {
             let progress = match &self.kerberos {
-                _ if !login.blocks() => login.answered(frame),
                 Some(_) if self.login_steps.contains_key(&id) => Err("it responds without a request".to_owned()),
+                _ if !login.blocks_on(frame) => login.answered(frame),
                 Some(workers) => return drop(self.login_steps.insert(id, workers.answer(login.clone(), frame))),
                 None => Err("this node has not started its Kerberos threads".to_owned()),
             };

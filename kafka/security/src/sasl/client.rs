@@ -210,9 +210,15 @@ impl Login {
         (Login { credentials, host: host.to_owned(), awaits: Awaits::Handshake }, first)
     }
 
-    /// Whether [`Login::answered`] would block, in the GSSAPI library.
-    pub fn blocks(&self) -> bool {
-        self.credentials.is_kerberos() && !matches!(self.awaits, Awaits::End(_))
+    /// Whether [`Login::answered`] would block on `response`, in the GSSAPI library. A rejection does not, so its reason is
+    /// known before the peer closes the connection.
+    pub fn blocks_on(&self, response: &[u8]) -> bool {
+        self.credentials.is_kerberos()
+            && match self.awaits {
+                Awaits::Handshake => read::<SaslHandshakeRequest<'_>>(response).is_ok_and(|it| it.error_code == 0),
+                Awaits::Offer(_) => binary_message(response).is_ok(),
+                _ => false,
+            }
     }
 
     /// Whether [`Login::answered`] may wait for the KDC.

@@ -1,6 +1,8 @@
 """Programs that run in the background with a log file, and waiting for conditions."""
 import contextlib
+import os
 import pathlib
+import signal
 import subprocess
 import time
 from collections.abc import Callable
@@ -47,6 +49,11 @@ class Background(Stoppable):
         """Sends SIGTERM, and returns the exit code."""
         self.process.terminate()
         return self.process.wait(seconds)
+
+    def pause(self) -> None:
+        """Sends SIGSTOP, and waits until all threads have stopped. On a busy machine, they run on for a while."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def kill(self) -> None:
         if self.process:

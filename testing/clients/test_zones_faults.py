@@ -62,7 +62,7 @@ def test_a_paused_entry_does_not_write_a_batch_after_newer_ones(tmp_path, faulty
         create(cluster, "t")
         with in_zone(cluster[2], "t") as entry, in_zone(cluster[1], "t") as leader:
             assert entry.produce(batch_of(b"first")).error == 0
-            cluster[2].process.send_signal(signal.SIGSTOP)
+            cluster[2].pause()
             try:
                 # Too small for the bucket, so that the entry forwards it before it hears of the new ISR.
                 entry.send_produce(batch_of(b"stale"))
@@ -80,7 +80,7 @@ def test_acks_1_gets_no_error_when_the_isr_falls_below_its_minimum(tmp_path, fau
     with zoned.cluster(tmp_path, faulty_bucket, {"replica.lag.time.max.ms": 3000}) as cluster:
         create(cluster, "t", zoned.RELAYED | {"min.insync.replicas": "3"})
         with in_zone(cluster[node_id], "t") as connection:
-            cluster[3].process.send_signal(signal.SIGSTOP)
+            cluster[3].pause()
             try:
                 assert connection.produce(batch_of(A), acks=1)[:2] == (0, 0)
                 assert count(faulty_bucket, UPLOADS) == 1

@@ -64,7 +64,7 @@ impl TimestampScan {
 
     /// `chunks` are the result of reading [`TimestampScan::next_range`].
     fn search<C: Chunk>(&mut self, partition: &Partition<C>, chunks: &[C]) -> Result<(), ErrorCode> {
-        let segment = self.unread.last_mut().expect("a read belongs to a segment");
+        let Some(segment) = self.unread.last_mut() else { unreachable!("a read belongs to a segment") };
         segment.offsets.start = segment.offsets.end;
         for batch in iter_batches(&concat_chunks(chunks)) {
             let batch = batch.map_err(|_| ErrorCode::CorruptMessage)?;

@@ -92,6 +92,8 @@ const REGRESSIONS: &[&[&str]] = &[
     &["--nodes", "--tiered", "--seed", "10", "--only", "tiered,reassignments,elections,transactions,bucket-outage"],
     // An audit reads through the smallest block cache while the producers continue.
     &["--nodes", "--tiered", "--seed", "5001001", "--seconds", "10"],
+    // The only voter stores three snapshots while a follower's read of an older one is queued.
+    &["--nodes", "--zones", "--seed", "8020796"],
     // A journal fails while unwritable logs on several shards have records in it.
     &[
         "--nodes",

@@ -152,6 +152,25 @@ fn a_shared_log_waits_for_a_file_descriptor_only_on_the_only_voter() {
 }
 
 #[test]
+fn a_queued_read_of_a_snapshot_that_the_only_voter_has_deleted_is_empty() {
+    let read = run(&world(&Files::new(), 1), |io| async move {
+        let (mut log, found) = QuorumLog::open(&io, Path::new(DATA)).await.expect("it is new");
+        log.note_membership(Membership { kraft_version: 1, is_only_voter: true });
+        let ids = [1, 2, 3, 4].map(|offset| OffsetAndEpoch { offset, epoch: found.state.epoch });
+        for id in ids {
+            log.store_snapshot(id, vec![7]).await.expect("nothing fails");
+        }
+
+        let mut read = Vec::new();
+        for id in ids {
+            read.push(log.run(DiskOp::ReadSnapshot { id, position: 0, size_bytes: 1 }).await.expect("it goes on"));
+        }
+        read
+    });
+    assert_eq!(read, Some(vec![vec![], vec![7], vec![7], vec![7]]));
+}
+
+#[test]
 fn reads_for_a_follower_are_empty_for_30_s_without_file_descriptors() {
     with_log(async |log, id, disk| {
         let read = DiskOp::ReadSnapshot { id, position: 0, size_bytes: 1 };

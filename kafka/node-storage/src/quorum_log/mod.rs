@@ -164,6 +164,8 @@ impl QuorumLog {
                 let read = self.read_batches(offset, bytes_max).await;
                 return self.tolerate_read_error(read).await;
             }
+            // Newer snapshots have replaced it while the read was queued. The follower starts over with the newest.
+            DiskOp::ReadSnapshot { id, .. } if !self.snapshots.contains(&name_of(id)) => {}
             DiskOp::ReadSnapshot { id, position, size_bytes } => {
                 let read = match if position == 0 { self.check_snapshot(id).await } else { Ok(()) } {
                     Ok(()) => self.read_file(&name_of(id).file_name(), position, size_bytes).await,

@@ -71,8 +71,8 @@ impl Quorum {
 
     /// Responds with the chunk that was read, or with an error if this node is no longer the leader.
     pub(super) fn respond_with_chunk(&mut self, fetch: &SnapshotFetch, chunk: Vec<u8>) {
-        // The host returns an empty chunk if it cannot open the snapshot file at the moment, or has lost the file and
-        // is writing a new snapshot.
+        // The host returns an empty chunk if it cannot open the snapshot file at the moment, has replaced it with newer
+        // ones, or has lost the file and is writing a new snapshot.
         if chunk.is_empty() {
             return self.respond_to_fetch_snapshot(fetch, Err(ErrorCode::SnapshotNotFound));
         }

@@ -26,7 +26,7 @@ use broker::internal::Storage;
 use broker::log_dirs::LogDir;
 use broker::metadata::{MetadataImage, ShardMap};
 use broker::{Broker, ShardId};
-use engine::internal::{CacheBudget, Devices, FlushPolicy};
+use engine::internal::{CacheBudget, Devices, FlushPolicy, ScannedDir};
 use engine::io::Op;
 use engine::log::{self, CheckpointedLog, FoundLog, LogSet, ShardDir};
 use engine::shard::{Io, join_bounded};
@@ -59,7 +59,7 @@ pub struct ScanResult {
     logs: Vec<FoundLog>,
     /// This start has created the metadata log, with all imported topics in it.
     is_metadata_log_new: bool,
-    /// The last shutdown may have been unclean: no log was found, or one was not closed cleanly.
+    /// The last shutdown may have been unclean: a log was not closed cleanly, or there is neither a log nor a clean checkpoint.
     may_have_crashed: bool,
     /// Interrupted moves between log directories: topic id, partition and destination.
     moves: Vec<([u8; 16], i32, PathBuf)>,
@@ -192,8 +192,11 @@ async fn scan_dirs(
     // The tail caches are still empty, so the journal replay can use their memory.
     let window_bytes = settings.log_limits.tail_cache_bytes.saturating_mul(settings.shards);
     let (mut dirs, node) = (Vec::new(), journal::Owner { home: data, node_id: Some(settings.broker.node_id) });
+    let mut has_clean_checkpoints = true;
     for path in data_dirs {
-        let mut dir = journal::scan(io, path, node, window_bytes).await?;
+        let ScannedDir { mut dir, has_clean_checkpoint } =
+            journal::scan_at_startup(io, path, node, window_bytes).await?;
+        has_clean_checkpoints &= has_clean_checkpoint;
         node_storage::unfinished::remove_all(io, &mut dir).await;
         dirs.push(dir);
     }
@@ -206,7 +209,8 @@ async fn scan_dirs(
             kafka_folder::random_id(io)
         })
     };
-    let (found, image) = if is_private && !stays_private && is_empty && share::begin_new(io, data, &first()).await? {
+    let (mut found, image) = if is_private && !stays_private && is_empty && share::begin_new(io, data, &first()).await?
+    {
         (ScanResult::of(dirs, Kafka::default()), Some(MetadataImage::default()))
     } else if is_private {
         let (found, private_log) = scan_private(io, settings, dirs).await?;
@@ -227,6 +231,11 @@ async fn scan_dirs(
     };
     if stage != share::Stage::Shared {
         share::finish(io, data).await?;
+    }
+    // A partition has no files before its first write, so a broker without logs may still have replicas.
+    if has_clean_checkpoints && found.logs.is_empty() && found.missing_logs.is_empty() && found.unidentified.is_empty()
+    {
+        found.may_have_crashed = false;
     }
     if !settings.broker.core_ports.is_empty() {
         return Ok(ScanResult { metadata, ..found });

@@ -83,6 +83,21 @@ def test_a_log_that_recovery_truncated_does_not_lead_before_it_is_compared(clust
     assert cluster.read("t") == {0: VALUES}
 
 
+def test_a_broker_that_has_no_records_yet_leads_alone_only_after_a_clean_shutdown(cluster):
+    cluster.create("t", 1, -1, replica_assignment=[[1, 2, 3]], config={"min.insync.replicas": "2"})
+    stop_brokers(cluster)
+    cluster[2].start().ready()
+    wait_for(lambda: cluster.partitions("t")[0].leader == 2)
+
+    for node in (cluster[1], cluster[3]):
+        node.start().ready()
+    cluster.settled("t")
+    power_cut(cluster)
+    cluster[9].start()
+    cluster[1].start().ready()
+    cluster[9].says("t-0 stays offline: the log on broker 1 may have lost its last records")
+
+
 @pytest.mark.parametrize("survivors", [(1, 2), (2, 3)])
 def test_any_two_replicas_that_were_in_sync_elect_a_leader_after_a_power_cut(cluster, survivors):
     create(cluster)

@@ -18,7 +18,7 @@ pub(super) async fn scan(io: Io, path: PathBuf, topics: Vec<TopicEntry>) -> Resu
 
     let mut strays = list_strays(&io, &path).await.map_err(|error| Error::io(&path, error))?;
     strays.sort();
-    Ok((scan, strays.into_iter().filter_map(|(stray, _)| finding(&topics, stray)).collect()))
+    Ok((scan.dir, strays.into_iter().filter_map(|(stray, _)| finding(&topics, stray)).collect()))
 }
 
 /// The partition of `topic` whose records are in `path`, if that is one of its stray directories.

@@ -13,7 +13,7 @@ pub use super::offline::hand_back::read_remote_state;
 pub use super::offline::members::set_strays_aside;
 pub use super::offline::verify::verify_logs;
 pub use super::recovery::journal::orphans::LogKey;
-pub use super::recovery::{recover_each, scan_data_dir_keeping, scan_data_dir_within};
+pub use super::recovery::{ScannedDir, recover_each, scan_data_dir_keeping, scan_data_dir_within};
 pub use super::shortage::Shortage;
 pub use super::write::policy::FlushPolicy;
 pub use super::write::stats::FlushStats;

@@ -4,7 +4,7 @@ use crate::metadata_log::read_at_rest;
 use crate::metadata_log::share::Stage;
 use crate::quorum_log::Inspected;
 use broker::metadata::MetadataImage;
-use engine::internal::{LogKey, StrayLabel};
+use engine::internal::{LogKey, ScannedDir, StrayLabel};
 use engine::log::{self, DataDir, DataDirError};
 use engine::shard::Io;
 use protocol::Uuid;
@@ -22,6 +22,17 @@ pub struct Owner<'a> {
 
 /// As [`engine::internal::scan_data_dir_within`]. If a partition of `owner` misses a segment, its records in the journal become a stray directory.
 pub async fn scan(io: &Io, dir: &Path, owner: Owner<'_>, window_bytes: usize) -> Result<DataDir, DataDirError> {
+    scan_at_startup(io, dir, owner, window_bytes).await.map(|scanned| scanned.dir)
+}
+
+/// As [`scan`], which leaves out how the last run ended.
+#[doc(hidden)]
+pub async fn scan_at_startup(
+    io: &Io,
+    dir: &Path,
+    owner: Owner<'_>,
+    window_bytes: usize,
+) -> Result<ScannedDir, DataDirError> {
     let choose = async move |logs: Vec<LogKey>| {
         let image = Box::pin(read_metadata(io, owner.home)).await;
         Vec::from_iter(logs.into_iter().filter_map(|log| stray_of(image.as_ref(), owner.node_id, log)))

@@ -45,6 +45,15 @@ pub struct DataDir {
     pub report: Vec<Repair>,
 }
 
+/// A [`DataDir`] with what only the node needs.
+#[derive(Debug)]
+pub struct ScannedDir {
+    /// The contents.
+    pub dir: DataDir,
+    /// The last run wrote a clean checkpoint here. Unlike a log's hints, this is also known for a directory without logs.
+    pub has_clean_checkpoint: bool,
+}
+
 /// The checkpoint entry of a log that has no partition directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckpointedLog {
@@ -148,7 +157,7 @@ pub async fn scan_data_dir(io: &Io, path: &Path) -> Result<DataDir, DataDirError
 /// As [`scan_data_dir`], holding `window_bytes` of a journal at a time. The replay needs up to three times that much
 /// memory, and a larger window needs fewer flushes.
 pub async fn scan_data_dir_within(io: &Io, path: &Path, window_bytes: usize) -> Result<DataDir, DataDirError> {
-    scan_data_dir_keeping(io, path, window_bytes, async |_| Vec::new()).await
+    scan_data_dir_keeping(io, path, window_bytes, async |_| Vec::new()).await.map(|scanned| scanned.dir)
 }
 
 /// As [`scan_data_dir_within`], which drops the records of a journal whose directory or segment is missing.
@@ -160,7 +169,7 @@ pub async fn scan_data_dir_keeping(
     path: &Path,
     window_bytes: usize,
     choose: impl AsyncFnOnce(Vec<LogKey>) -> Vec<(LogKey, String, StrayLabel)>,
-) -> Result<DataDir, DataDirError> {
+) -> Result<ScannedDir, DataDirError> {
     let failed = |error| DataDirError::Io { path: path.to_owned(), error };
     let mut entries = file_ops::list(io, path).await.map_err(failed)?;
     let journals = load_journals(io, path).await?;
@@ -289,7 +298,7 @@ pub async fn scan_data_dir_keeping(
     remove(io, journals).await?;
     remove_unfinished_journals(io, path).await.map_err(failed)?;
     spare::prepare(io, path).await.map_err(failed)?;
-    Ok(found)
+    Ok(ScannedDir { dir: found, has_clean_checkpoint: checkpoints.clean_incarnation == Some(checkpoints.incarnation) })
 }
 
 /// The topic id of a partition directory, if it has one, and the seal of a native log.
@@ -336,8 +345,11 @@ async fn kafka_offsets(io: &Io, path: &Path) -> HashMap<(String, i32), i64> {
 
 /// The merged checkpoints of all shards that have written to a log directory. For each log, the latest incarnation
 /// wins.
+#[derive(Default)]
 struct Checkpoints {
     incarnation: u64,
+    /// The latest incarnation of a file with the clean flag.
+    clean_incarnation: Option<u64>,
     /// Each entry with the incarnation and clean flag of its file. After the merge there is one per log, ordered by
     /// [`sort_key`].
     entries: Vec<(u64, bool, CheckpointEntry)>,
@@ -355,8 +367,7 @@ impl Checkpoints {
     /// Reads and merges all checkpoints.
     async fn load(io: &Io, data: &Path) -> io::Result<Checkpoints> {
         let dir = names::private(data);
-        let mut checkpoints =
-            Checkpoints { incarnation: 0, entries: Vec::new(), files: Vec::new(), report: Vec::new() };
+        let mut checkpoints = Checkpoints::default();
         for entry in file_ops::list(io, &dir).await?.into_iter().filter(|entry| entry.name.ends_with(names::CHECKPOINT))
         {
             let path = dir.join(&entry.name);
@@ -440,6 +451,7 @@ impl Checkpoints {
 
     fn add(&mut self, file: CheckpointFile) {
         self.incarnation = self.incarnation.max(file.incarnation);
+        self.clean_incarnation = self.clean_incarnation.max(file.clean.then_some(file.incarnation));
         self.entries.extend(file.entries.into_iter().map(|entry| (file.incarnation, file.clean, entry)));
     }
 

@@ -23,7 +23,8 @@ mod topic_id;
 
 pub(crate) use chain::{Conflict, LogFacts, obsolete_count};
 pub use data_dir::{
-    CheckpointedLog, DataDir, DataDirError, FoundLog, scan_data_dir, scan_data_dir_keeping, scan_data_dir_within,
+    CheckpointedLog, DataDir, DataDirError, FoundLog, ScannedDir, scan_data_dir, scan_data_dir_keeping,
+    scan_data_dir_within,
 };
 pub use moves::settle_moves;
 pub(crate) use strays::{OVERLAP_REMEDY, STRAY_STATE, Survey};

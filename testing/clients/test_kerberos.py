@@ -623,5 +623,10 @@ def test_a_link_that_cannot_log_in_is_reported_and_causes_no_failover(realm, fau
         wait_for(lambda: cause in ours("region", "status", "-b", west[1].address, code=None).out.decode())
         assert "its brokers reject them" in ours(*failover, code=1).err
 
+        west.kill()
+        west.start()
+        assert "its brokers reject them" in ours(*failover, code=1).err
+        assert cause in ours("region", "status", "-b", west[1].address, code=1).out.decode()
+
         east.kill()
         assert b"promoted" in ours(*failover).out

@@ -378,7 +378,9 @@ impl Region {
         // Each is a record of the metadata log, so addresses that fail in turn replace one another only slowly.
         let is_stale = now_ms >= self.duties.fault_stale_ms;
         let reported = cx.image.region_value(TROUBLE).unwrap_or_default();
-        let was_fault = peer.is_none() && reported.starts_with(&format!("{at} cannot be reached"));
+        // After a restart, a rejection takes some seconds to count as a fault. Until then the reported cause stands.
+        let is_silent = peer.is_none() && !cx.links.is_rejected(at, self.last_refresh_ms);
+        let was_fault = is_silent && reported.starts_with(&format!("{at} cannot be reached"));
         let fault = fault.or_else(|| was_fault.then(|| format!("{at} cannot be reached: it does not respond")));
         if fault.is_some() && (is_stale || reported.is_empty()) {
             self.duties.fault_stale_ms = now_ms + FAULT_MS;

@@ -92,9 +92,10 @@ impl BackupArgs {
 }
 
 /// Why the backup has no restore point from after `start`, if a broker knows of a cause. Any error counts as no cause, since the
-/// user may lack the permission, or the broker may be Kafka.
+/// user may lack the permission.
 pub(crate) fn why_no_point_since(client: &mut Client, start: Instant) -> Option<String> {
-    let broker = client.metadata(Topics::None).ok()?.brokers.first()?.id;
+    let metadata = client.metadata(Topics::None).ok()?;
+    let broker = metadata.brokers.first().filter(|it| tiers::has_report(client, it, REPORT_TIMEOUT))?.id;
     let Report { point_requests, backup, outage, .. } =
         tiers::report(client, broker, Scope::Totals, REPORT_TIMEOUT).ok()?;
     let backup = backup.filter(|it| !it.has_restore_point || u128::from(it.age_ms) > start.elapsed().as_millis())?;

@@ -7,7 +7,7 @@ use super::configs::resource::Kind;
 use super::private_call::call_broker;
 use crate::progress::bytes;
 use crate::text::{duration, escaped};
-use crate::{Client, Error};
+use crate::{Broker, Client, Error};
 use protocol::ErrorCode;
 use protocol::internal::calls::PrivateCall;
 use protocol::messages::IncrementalAlterConfigsRequest;
@@ -17,6 +17,11 @@ use std::time::Duration;
 
 /// A forecast beyond this only means that disk usage is hardly growing.
 const FORECAST_DAYS_MAX: u64 = 30;
+
+/// Whether `broker` responds, and runs Ringlog. Kafka logs an error when it is asked for a [`report`].
+pub fn has_report(client: &Client, broker: &Broker, timeout: Duration) -> bool {
+    client.probe_with_reports(&[&broker.address], timeout).into_iter().flatten().any(|it| it.build.is_some())
+}
 
 /// The report of all shards of `broker`. `timeout` applies to each.
 pub fn report(client: &mut Client, broker: i32, scope: Scope<'_>, timeout: Duration) -> Result<Report, Error> {
